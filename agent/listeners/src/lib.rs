@@ -6,16 +6,16 @@
 //! programs ─► webhook ───────┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`ethereum`] | deposits at an escrow contract, and the way back |
-//! | [`webhook`] | events that other programs bring |
-//! | `settings` | what they are told |
+//! | [`ethereum`] | deposits to and withdrawals from an escrow contract |
+//! | [`webhook`] | events that other applications post over HTTP |
+//! | `settings` | parsing of listener settings |
 //!
-//! The contract is in `contract`, with its compiled form. When listeners run, and how events are voted on, is in
-//! [`services::listeners`].
+//! The contract's source and compiled form are in `contract`. See [`services::listeners`] for when listeners run and
+//! how events are voted on.
 
-// A module with parts is NAME/mod.rs.
+// Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod ethereum;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use services::listeners::{ListenError, ListenFunc, RegisterError, Settings, register_listener};
 
-/// Registers all of them. To be called once at startup.
+/// Registers all built-in listeners. Call this once at startup.
 pub fn register() -> Result<(), RegisterError> {
     let ethereum: ListenFunc = Arc::new(|ct, service, store| Box::pin(ethereum::listen(ct, service, store)));
     register_listener(ethereum::NAME, ethereum)?;
@@ -37,7 +37,7 @@ pub fn register() -> Result<(), RegisterError> {
     register_listener(webhook::NAME, webhook)
 }
 
-/// Resolves relative paths in a listener's settings against `folder`. Only for the listeners of this crate.
+/// Resolves relative paths in a listener's settings against `folder`. Affects only the listeners of this crate.
 pub fn beside(folder: &Path, listener: &str, mut settings: Settings) -> Settings {
     let files = match listener {
         ethereum::NAME => &ethereum::FILES[..],
@@ -48,7 +48,7 @@ pub fn beside(folder: &Path, listener: &str, mut settings: Settings) -> Settings
     settings
 }
 
-/// Checks the settings of a listener, including the files that they name. Only for the listeners of this crate.
+/// Validates a listener's settings, including the files that they name. Covers only the listeners of this crate.
 pub fn check(listener: &str, settings: &Settings) -> Result<(), ListenError> {
     match listener {
         ethereum::NAME => ethereum::check(settings),
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_are_there_under_their_names_and_once() {
+    fn built_in_listeners_are_registered_once_by_name() {
         register().unwrap();
         for name in ["eth_deposits", "webhook"] {
             assert!(get_listener(name).is_some(), "{name}");

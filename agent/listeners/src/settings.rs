@@ -14,20 +14,23 @@ use settings::likely::nearest;
 #[error("{}", .0.join("; "))]
 pub(crate) struct SettingsError(pub(crate) Vec<String>);
 
-/// The settings of one listener, by names in lower case.
+/// The settings of one listener, keyed by lower-case name.
 pub(crate) struct RawSettings<'a> {
     texts: BTreeMap<String, &'a str>,
     problems: Vec<String>,
 }
 
 impl<'a> RawSettings<'a> {
-    /// `known`: the names of the listener's settings, which are case-insensitive.
+    /// `known` lists the names of the listener's settings, which are case-insensitive.
     pub(crate) fn new(settings: &'a BTreeMap<String, String>, known: &[&'static str]) -> Self {
         let is_known = |name: &str| known.iter().any(|known| known.eq_ignore_ascii_case(name));
         let unknown = settings.keys().filter(|name| !is_known(name));
         let problem = |name: &String| match nearest(name, known.iter().copied()) {
             Some(meant) => format!("there is no setting {name}; did you mean {meant}?"),
-            None => format!("there is no setting {name}; there are {}", known.join(", ")),
+            None => format!(
+                "there is no setting {name}; valid settings are {}",
+                known.join(", ")
+            ),
         };
         Self {
             problems: unknown.map(problem).collect(),
@@ -38,7 +41,7 @@ impl<'a> RawSettings<'a> {
         }
     }
 
-    /// A text; empty if it is not set.
+    /// Returns a setting's text, or an empty string if it is not set.
     pub(crate) fn text(&self, name: &str) -> &'a str {
         let found = self.texts.get(&name.to_ascii_lowercase());
         found.copied().unwrap_or_default()
@@ -56,7 +59,7 @@ impl<'a> RawSettings<'a> {
         self.parse(name, default, "a whole number", |text| text.parse().ok())
     }
 
-    /// A duration above 0.
+    /// Parses a positive duration.
     pub(crate) fn duration(&mut self, name: &str, default: Duration) -> Duration {
         self.parse(name, default, "a duration such as 12s or 5m", |text| {
             let duration = text.parse::<GoDuration>().ok()?.to_std()?;
@@ -64,7 +67,7 @@ impl<'a> RawSettings<'a> {
         })
     }
 
-    /// Another type; `expected` describes it in errors.
+    /// Parses a value of any other type. `expected` describes the type in errors.
     pub(crate) fn parse<T>(
         &mut self,
         name: &str,
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_read_by_their_kinds_whatever_the_letter_case() {
+    fn values_are_parsed_by_type_with_case_insensitive_names() {
         let settings = settings(&[
             ("interval", "1m30s"),
             ("RATE", " 7 "),
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn files_lie_beside_those_who_name_them() {
+    fn relative_paths_resolve_against_the_settings_folder() {
         let mut settings = settings(&[("keys", "new.key, /old/old.key"), ("Asset", "eth"), ("other", "")]);
         beside(Path::new("/etc/my agent"), &["Keys", "Other"], &mut settings);
         assert_eq!(settings["keys"], "/etc/my agent/new.key, /old/old.key");
@@ -155,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_said_at_once() {
+    fn all_problems_are_reported_together() {
         let settings = settings(&[("Intervall", "1s"), ("Rate", "many"), ("Pause", "0s")]);
         let mut texts = RawSettings::new(&settings, &["Interval", "Rate", "Pause"]);
         texts.number("Rate", 1);

@@ -1,4 +1,4 @@
-//! A disk for listeners, which can fail.
+//! A simulated store for listeners, with fault injection.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use services::listeners::{EventError, EventStore};
 
-/// What a listener keeps, and the events that it stands for.
+/// A listener's stored records, and the events that it votes for.
 #[derive(Default)]
 pub(crate) struct Disk(Mutex<Content>);
 
@@ -19,18 +19,18 @@ struct Content {
 }
 
 impl Disk {
-    /// After so many more writes nothing is written any more, as after a crash.
+    /// Simulates a crash: after this many more writes, nothing else is written.
     pub(crate) fn crash_after(&self, writes: Option<usize>) {
         let mut content = self.0.lock();
         (content.writes, content.crash_after) = (0, writes);
     }
 
-    /// Events with their types that were told and not retracted.
+    /// Returns the events, with their types, that were broadcast and not retracted.
     pub(crate) fn wanted(&self) -> Vec<(String, Vec<u8>)> {
         self.0.lock().wanted.iter().cloned().collect()
     }
 
-    /// How many pairs there are.
+    /// Returns the number of stored key-value pairs.
     pub(crate) fn pairs(&self) -> usize {
         self.0.lock().pairs.len()
     }

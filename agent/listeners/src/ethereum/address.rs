@@ -1,24 +1,24 @@
-//! Ethereum addresses as people write them.
+//! Parses Ethereum addresses.
 
 use alloy_primitives::Address;
 
 const DIGITS: usize = 40;
 
-/// Why a text is not taken for an address.
+/// An error from parsing an Ethereum address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// It has another form.
+    /// The text is not `0x` followed by 40 hexadecimal digits.
     #[error("an Ethereum address is 0x and 40 hexadecimal digits")]
     Form,
-    /// Its capitals do not fit its digits.
-    #[error("its checksum is wrong, so a part of it is mistyped; next: copy the address again")]
+    /// The checksum in the capital letters does not match the digits.
+    #[error("its checksum is wrong, so it is probably mistyped; next: copy the address again")]
     Checksum,
-    /// Nobody has its key.
-    #[error("nobody has the key of the zero address")]
+    /// The zero address, for which no key exists.
+    #[error("funds sent to the zero address are lost")]
     Zero,
 }
 
-/// Reads an address. Its capital letters are a checksum (EIP-55), unless all letters are of one case.
+/// Parses an address. Its capital letters are a checksum (EIP-55), unless all letters have the same case.
 pub fn parse_address(text: &str) -> Result<[u8; 20], AddressError> {
     let digits = text.strip_prefix("0x").ok_or(AddressError::Form)?;
     if digits.len() != DIGITS {
@@ -40,11 +40,11 @@ pub fn parse_address(text: &str) -> Result<[u8; 20], AddressError> {
 mod tests {
     use super::*;
 
-    /// An example of EIP-55.
+    /// An example from EIP-55.
     const KNOWN: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
     #[test]
-    fn a_mistyped_address_is_refused_by_its_checksum() {
+    fn mistyped_address_fails_the_checksum() {
         let known = parse_address(KNOWN).unwrap();
         assert_eq!(known[..2], [0x5a, 0xae]);
         let mistyped = KNOWN.replace("6053", "6063");
@@ -56,14 +56,14 @@ mod tests {
     }
 
     #[test]
-    fn letters_of_one_case_carry_no_checksum() {
+    fn single_case_address_has_no_checksum() {
         let known = parse_address(KNOWN);
         assert_eq!(parse_address(&KNOWN.to_lowercase()), known);
         assert_eq!(parse_address(&format!("0x{}", KNOWN[2..].to_uppercase())), known);
     }
 
     #[test]
-    fn other_texts_and_the_zero_address_are_refused() {
+    fn malformed_and_zero_addresses_are_rejected() {
         for text in [
             "",
             &KNOWN[2..],

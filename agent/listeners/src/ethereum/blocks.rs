@@ -11,30 +11,30 @@ pub(crate) enum ChainEvent {
     Released(u64),
 }
 
-/// Ether for an account.
+/// A deposit of ether for an account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Deposit {
-    /// Hash of its transaction, which does not depend on the block.
+    /// Hash of the deposit's transaction, which does not depend on the block.
     pub(crate) transaction: B256,
-    /// Index of its log within the transaction.
+    /// Index of the deposit's log within the transaction.
     pub(crate) position: u32,
     /// The account on the channel.
     pub(crate) account: B256,
-    /// In units of the asset.
+    /// Amount, in units of the asset.
     pub(crate) amount: u64,
 }
 
 /// Consecutive blocks, as read from a provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Blocks {
-    /// Number of the first one.
+    /// Number of the first block.
     pub(crate) first: u64,
-    /// Number of the last one.
+    /// Number of the last block.
     pub(crate) last: u64,
-    /// Hash of the block before them.
+    /// Hash of the first block's parent.
     pub(crate) before: B256,
-    /// Hash of the last one.
+    /// Hash of the last block.
     pub(crate) end: B256,
-    /// Their events, in order.
+    /// The blocks' events, in order.
     pub(crate) events: Vec<ChainEvent>,
 }

@@ -51,18 +51,18 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Whether it is an event with this hash.
+    /// Returns whether the log is an event with this signature hash.
     fn is(&self, event: &B256) -> bool {
         self.topics.first() == Some(event)
     }
 
-    /// Whether it is a deposit, for which the index in its transaction is needed.
+    /// Returns whether the log is a deposit, which needs its index within the transaction.
     pub(crate) fn is_deposit(&self) -> bool {
         self.is(&abi::Deposited::SIGNATURE_HASH)
     }
 
-    /// Decodes an event, if it matters to the channel. `position` is its index in its transaction. An error means that
-    /// it is not from the contract.
+    /// Decodes an event, if it is relevant to the channel. `position` is its index within its transaction. An error
+    /// means that the contract cannot have emitted the log.
     pub(crate) fn read(&self, position: u32) -> Result<Option<ChainEvent>, alloy_sol_types::Error> {
         let topics = || self.topics.iter().copied();
         if self.is_deposit() {
@@ -76,7 +76,7 @@ impl Log {
         }
         if self.is(&abi::Released::SIGNATURE_HASH) {
             let event = abi::Released::decode_raw_log(topics(), &self.data)?;
-            // The channel has no numbers above that.
+            // The channel's redemption numbers always fit in a `u64`.
             return Ok(u64::try_from(event.number).ok().map(ChainEvent::Released));
         }
         Ok(None)
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_and_events_are_those_of_the_compiled_contract() {
+    fn calls_and_events_match_the_compiled_abi() {
         let compiled = compiled();
         let known: Vec<_> = compiled["abi"]
             .as_array()
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn other_events_are_skipped_and_broken_ones_are_noticed() {
+    fn unrelated_events_are_skipped_and_malformed_ones_fail() {
         assert_eq!(log(&[B256::ZERO], "0x").read(0).unwrap(), None);
         assert_eq!(log(&[], "0x").read(0).unwrap(), None);
         log(&[abi::Deposited::SIGNATURE_HASH], "0x").read(0).unwrap_err();

@@ -4,24 +4,25 @@ use super::deposits::Chain as _;
 use super::providers::Providers;
 use super::reader::agreement::reached;
 
-/// A block that is not after the deployment. Falls back to the latest one that is known to be earlier, in the worst case 0.
+/// Returns a block at or before the deployment. Falls back to the latest block that is known to be earlier, or 0 in the
+/// worst case.
 pub(super) async fn first_block(providers: &Providers) -> u64 {
     let head = reached(&providers.heads().await).unwrap_or_default();
     let (first, is_exact) = search(head, |block| providers.has_code(block)).await;
     if is_exact {
         tracing::info!(
-            "FirstBlock is not set; the contract has no code before block {first}, so reading begins there"
+            "FirstBlock is not set; the contract has no code before block {first}, so reading starts there"
         );
     } else {
         tracing::warn!(
-            "FirstBlock is not set, and the providers cannot tell when the contract was deployed; reading begins at block {first}. \
-             Set FirstBlock to the block of the deployment"
+            "FirstBlock is not set, and the providers cannot determine when the contract was deployed; \
+             reading starts at block {first}. Set FirstBlock to the deployment block"
         );
     }
     first
 }
 
-/// Bisects up to `head`. A deposit is skipped only if `has_code` is wrong, so a missing answer ends the search.
+/// Bisects up to `head`. A wrong result from `has_code` could skip a deposit, so a missing result ends the search.
 async fn search<F: Future<Output = Option<bool>>>(head: u64, has_code: impl Fn(u64) -> F) -> (u64, bool) {
     let (mut low, mut high) = (0, head);
     while low < high {

@@ -1,4 +1,4 @@
-//! Whether the contract has the money that the channel owes: what is in circulation, and redemptions that it has not paid.
+//! Checks that the contract holds what the channel owes: the amount in circulation plus unpaid redemptions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use super::range_set::RangeSet;
 use super::reader::health::NEXT;
 
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
-/// Unpaid redemptions that are added up. More of them would make the contract owe more.
+/// Maximum number of unpaid redemptions that are summed. Any further ones would only increase the debt.
 const UNPAID_MAX: usize = 10_000;
-/// What the warning is about, beside those of the providers.
+/// Topic of the warning, which separates it from the provider warnings.
 const TOPIC: &str = "funds";
 
-/// Compares the contract's balance with the channel from time to time.
+/// Periodically compares the contract's balance with the channel.
 pub(crate) struct FundsCheck {
     service: Service,
     asset: String,
@@ -37,14 +37,14 @@ impl FundsCheck {
         }
     }
 
-    /// `released`: the redemptions that the contract has paid up to this block.
+    /// Runs the check if it is due. `released` holds the redemptions that the contract has paid up to `block`.
     pub(crate) async fn look(&mut self, block: u64, released: &RangeSet) {
         if Instant::now() < self.next {
             return;
         }
         self.next = Instant::now() + CHECK_INTERVAL;
         let Some(balance) = self.providers.balance(block).await else {
-            tracing::debug!("the providers do not agree on what the contract has in block {block}");
+            tracing::debug!("the providers disagree on the contract's balance at block {block}");
             return;
         };
         let asset = &self.asset;
@@ -55,15 +55,15 @@ impl FundsCheck {
         let owed = match owed {
             Ok(owed) => owed,
             Err(error) => {
-                tracing::warn!("the contract's balance cannot be compared with the channel: {error}");
+                tracing::warn!("cannot compare the contract's balance with the channel: {error}");
                 return;
             }
         };
         let warning = self.shortfall.lasts(owed, balance).then(|| {
             format!(
-                "the contract of {asset} has {balance}, and owes {owed} for what is in circulation and redemptions that are not paid\
-                 {NEXT}redeem nothing, check that FirstBlock is not after the contract's first deposit, and compare its deposits with \
-                 the channel's statements"
+                "the contract of {asset} holds {balance}, but owes {owed} for the amount in circulation and \
+                 unpaid redemptions{NEXT}do not redeem, check that FirstBlock is not after the contract's \
+                 first deposit, and compare its deposits with the channel's statements"
             )
         });
         if let Some(warning) = &warning {
@@ -73,13 +73,13 @@ impl FundsCheck {
     }
 }
 
-/// Whether there was too little the last time. Once is no reason to worry: others may have read a newer block, and credited a deposit
-/// in it.
+/// Whether the previous check found a shortfall. A single one is harmless: other voters may have read a newer block and
+/// credited a deposit from it.
 #[derive(Debug, Default)]
 struct Shortfall(bool);
 
 impl Shortfall {
-    /// Whether there is too little for the second time.
+    /// Returns whether this is the second consecutive shortfall.
     fn lasts(&mut self, owed: u64, balance: u64) -> bool {
         let is_short = balance < owed;
         std::mem::replace(&mut self.0, is_short) && is_short
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_contract_that_has_less_than_it_owes_is_noticed_the_second_time() {
+    fn shortfall_is_reported_on_second_consecutive_check() {
         let mut shortfall = Shortfall::default();
         let looks = [(10, 10), (11, 10), (10, 11), (11, 10), (12, 10), (12, 12)];
         let lasting = looks.map(|(owed, balance)| shortfall.lasts(owed, balance));

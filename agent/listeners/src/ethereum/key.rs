@@ -18,7 +18,7 @@ pub(crate) struct Key {
 
 /// A signature with its recovery id.
 pub(crate) struct RecoverableSignature {
-    /// r and s, the lower one of two.
+    /// r and s, with s normalized to its low form.
     pub(crate) r_and_s: [u8; 64],
     pub(crate) is_odd: bool,
 }
@@ -38,7 +38,7 @@ impl Key {
         let content = content.map_err(|error| format!("{}: {error}", path.display()))?;
         Self::parse(&content).ok_or_else(|| {
             let path = path.display();
-            format!("{path} holds no Ethereum key, which is one line of 64 hexadecimal digits")
+            format!("{path} does not contain an Ethereum key: expected one line of 64 hexadecimal digits")
         })
     }
 
@@ -58,7 +58,7 @@ impl Key {
         self.address
     }
 
-    /// Signs a hash. None: there is a chance of 1 in 2^127 that it cannot be signed.
+    /// Signs a hash. Returns `None` if it cannot be signed, which has a probability of 1 in 2^127.
     pub(crate) fn sign(&self, hash: &B256) -> Option<RecoverableSignature> {
         let (signature, recovery) = self.secret.sign_prehash_recoverable(hash.as_slice()).ok()?;
         Some(RecoverableSignature {
@@ -92,7 +92,7 @@ mod tests {
     const KNOWN: &str = "0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80";
 
     #[test]
-    fn a_key_has_the_address_that_others_compute() {
+    fn key_derives_the_known_address() {
         let key = Key::parse(format!("{KNOWN}\n").as_bytes()).unwrap();
         let address = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266";
         assert_eq!(key.address().to_string(), address);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_leads_back_to_its_key() {
+    fn signature_recovers_the_signing_key() {
         let key = Key::of(7);
         for number in 0..20u8 {
             let hash = keccak256([number]);
@@ -110,14 +110,17 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_no_key() {
+    fn malformed_key_file_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("release.key");
         assert!(Key::read(&path).unwrap_err().contains("release.key"));
         for text in ["", "00", &"0".repeat(64), "not a key"] {
             std::fs::write(&path, text).unwrap();
             let error = Key::read(&path).unwrap_err();
-            assert!(error.contains("holds no Ethereum key"), "{text}: {error}");
+            assert!(
+                error.contains("does not contain an Ethereum key"),
+                "{text}: {error}"
+            );
         }
     }
 }

@@ -6,18 +6,18 @@
 //!        └── whoever has a PayerKey ◄── Redeemer ◄── redemptions, signatures of the voters
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `settings`, `key`, `address` | what it is told |
+//! | `settings`, `key`, `address` | the listener's settings |
 //! | `rpc` | one provider |
-//! | `providers` | all of them, what they are asked, and who is waited for |
+//! | `providers` | queries to all providers, and which responses to wait for |
 //! | `contract` | calls and events of `contract/Escrow.sol` |
-//! | `reader` | what to ask next, and what follows from the answers; pure |
-//! | `deployment` | where reading begins by default |
-//! | `deposits` | what becomes durable, and when |
+//! | `reader` | plans the next query and evaluates the responses; pure |
+//! | `deployment` | the default first block |
+//! | `deposits` | persists and reports deposits |
 //! | `redeemer` | signatures for redemptions, and their calls to the contract |
-//! | `funds` | whether the contract has what the channel owes |
-//! | `blocks`, `range_set` | what they speak of |
+//! | `funds` | checks that the contract covers the channel's liabilities |
+//! | `blocks`, `range_set` | shared data types |
 //!
 //! Source: `docs/spec/services.md` §3.6. For operators: `docs/services/ethereum.md`.
 
@@ -73,11 +73,12 @@ pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>)
         .unwrap_or(Err(ListenError::Cancelled))
 }
 
-/// Signs new lists of voters for the contract until it is cancelled. `service` comes from
+/// Signs new voter lists for the contract until it is cancelled. `service` comes from
 /// [`Listeners::service`](services::listeners::Listeners::service), with the settings of this listener.
 ///
-/// The listener does the same while its organisation is a voter. A program has to run this too, since a removed voter
-/// has to sign the next list: the contract accepts it only with enough signatures of the old voters.
+/// The listener does this itself while its organisation is a voter. A binary must also run this function, because a
+/// removed voter has to sign the next list: the contract accepts a list only with enough signatures from the previous
+/// voters.
 pub async fn sign_lists(ct: Ct, service: Service) -> Result<(), ListenError> {
     let run = async {
         let settings = read(&service.settings)?;
@@ -108,7 +109,8 @@ fn escrow(replica: &Replica, asset: &str) -> Result<Escrow, ListenError> {
     let found = found.map_err(|error| ListenError::Failed(error.to_string()))?;
     let contract = found.ok_or_else(|| {
         ListenError::Failed(format!(
-            "the channel has no asset {asset} that a contract holds; next: add it to the channel's setup, or correct Asset"
+            "the channel has no asset {asset} that is held by a contract; next: add it to the channel's \
+             setup, or correct Asset"
         ))
     })?;
     Ok(Escrow {
@@ -154,7 +156,7 @@ async fn run(
     let back = back.run(deposits.seen());
     let reading = keep_reading(deposits, funds, interval);
     let signing = lists::sign_all(&service, &escrow, &keys);
-    // An error of one stops all, and they are restarted together.
+    // An error in one task stops all three, and they are restarted together.
     tokio::select! {
         ended = back => ended,
         ended = signing => ended,
@@ -176,7 +178,7 @@ async fn keep_reading<C: Chain>(
     }
 }
 
-/// Shared with the redemptions, which ask the same providers.
+/// The providers are shared with the redeemer.
 impl<C: Chain> Chain for Arc<C> {
     fn heads(&self) -> impl Future<Output = Vec<Result<u64, rpc::ProviderError>>> + Send {
         (**self).heads()

@@ -9,12 +9,12 @@ use std::ops::Range;
 pub(crate) struct RangeSet(BTreeMap<u64, u64>);
 
 impl RangeSet {
-    /// Creates it from half-open ranges.
+    /// Creates a set from half-open ranges.
     pub(crate) fn of(ranges: impl IntoIterator<Item = (u64, u64)>) -> Self {
         Self(ranges.into_iter().filter(|(from, to)| from < to).collect())
     }
 
-    /// Its half-open ranges.
+    /// Returns the set's half-open ranges.
     pub(crate) fn ranges(&self) -> impl Iterator<Item = (u64, u64)> {
         self.0.iter().map(|(from, to)| (*from, *to))
     }
@@ -30,7 +30,7 @@ impl RangeSet {
     }
 
     pub(crate) fn insert(&mut self, number: u64) {
-        // No number of a redemption comes near the last one.
+        // Redemption numbers never get near `u64::MAX`.
         let Some(next) = number.checked_add(1).filter(|_| !self.has(number)) else {
             return;
         };
@@ -52,7 +52,7 @@ impl RangeSet {
         }
     }
 
-    /// Missing numbers in a range, sorted, at most `max`.
+    /// Returns up to `max` numbers in `range` that are not in the set, in ascending order.
     pub(crate) fn missing(&self, range: Range<u64>, max: usize) -> Vec<u64> {
         let before = self.0.range(..=range.start).next_back();
         let begin = before.map_or(range.start, |(_, to)| range.start.max(*to));
@@ -63,7 +63,7 @@ impl RangeSet {
         gaps.take(max).collect()
     }
 
-    /// The lowest number that `newer` has no more.
+    /// Returns the lowest number in this set that is missing from `newer`.
     pub(crate) fn lost_in(&self, newer: &Self) -> Option<u64> {
         let mut ranges = self.ranges();
         ranges.find_map(|(from, to)| newer.missing(from..to, 1).pop())
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_grow_together_and_split() {
+    fn ranges_merge_and_split() {
         let mut numbers = RangeSet::default();
         for number in [0, 2, 5, 1, 4, 4, 9] {
             numbers.insert(number);

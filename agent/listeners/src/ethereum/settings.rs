@@ -22,31 +22,31 @@ const NAMES: [&str; 10] = [
     "Turn",
 ];
 
-/// Settings that are paths of files.
+/// Settings that are file paths.
 pub(crate) const FILES: [&str; 2] = ["ReleaseKeys", "PayerKey"];
 
-/// Limited, since each of them gets every query.
+/// Limited, since every query goes to each provider.
 const PROVIDERS_MAX: usize = 16;
 /// Block time of Ethereum.
 const INTERVAL: Duration = Duration::from_secs(12);
 const TURN: Duration = Duration::from_mins(1);
-/// In gwei. Far above the usual price of gas.
+/// Default maximum fee, in gwei. Far above the usual gas price.
 const FEE_MAX: u64 = 200;
 const GWEI: u64 = 1_000_000_000;
 
 pub(crate) struct EthereumSettings {
-    /// The asset of the channel whose contract it is about.
+    /// The channel's asset that the contract holds.
     pub(crate) asset: String,
     pub(crate) providers: Vec<Provider>,
     pub(crate) confirmations: Confirmations,
     pub(crate) start: Start,
     /// Interval between queries.
     pub(crate) interval: Duration,
-    /// Keys for releases and lists of voters: the current one, and older ones that are still in a list.
+    /// Keys for signing releases and voter lists: the current key, and older ones that are still in a list.
     pub(crate) release_keys: Vec<Key>,
-    /// Pays for gas. None if other agents send the transactions.
+    /// Key that pays for gas. `None` if other agents send the transactions.
     pub(crate) payer: Option<Key>,
-    /// Most that it pays, in wei per gas.
+    /// Maximum fee, in wei per gas.
     pub(crate) fee_max: u64,
     /// How long each agent has for a transaction before the next one takes over.
     pub(crate) turn: Duration,
@@ -102,19 +102,19 @@ fn providers(texts: &mut RawSettings<'_>) -> Vec<Provider> {
     let urls = texts.list("Providers");
     if !(1..=PROVIDERS_MAX).contains(&urls.len()) {
         texts.problem(format!(
-            "Providers has {} URLs, but 1 to {PROVIDERS_MAX} are expected, and three are best",
+            "Providers has {} URLs, but 1 to {PROVIDERS_MAX} are expected; three are recommended",
             urls.len()
         ));
     }
     let mut providers: Vec<Provider> = Vec::new();
     for (place, url) in urls.into_iter().enumerate() {
         match Provider::new(url) {
-            // Duplicates have only one vote.
+            // A duplicate provider gets only one vote.
             Some(provider) if providers.iter().any(|known| known.is(&provider)) => {}
             Some(provider) => providers.push(provider),
-            // Not quoted, since it may contain a secret.
+            // The URL is not quoted, since it may contain a secret.
             None => texts.problem(format!(
-                "URL {} of Providers is none that begins with http://, https://, ws:// or wss://",
+                "URL {} of Providers is not a valid http://, https://, ws:// or wss:// URL",
                 place + 1
             )),
         }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_provider_that_is_named_twice_counts_once() {
+    fn duplicate_provider_counts_once() {
         let urls = "http://one.example/key, http://two.example, http://ONE.example/key";
         let read = read(&[("Asset", "eth"), ("Providers", urls)]);
         let settings = read.unwrap_or_else(|error| panic!("{error}"));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_without_secrets() {
+    fn invalid_settings_are_reported_without_secrets() {
         let Err(error) = read(&[
             (
                 "Providers",
@@ -174,7 +174,7 @@ mod tests {
             ("MaxFeePerGas", "0"),
             ("ReleaseKeys", "/missing/release.key"),
         ]) else {
-            panic!("much is wrong");
+            panic!("invalid settings were accepted");
         };
         let text = error.to_string();
         for part in [

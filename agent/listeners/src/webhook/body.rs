@@ -4,20 +4,20 @@ use prost::Message as _;
 use services::modules::resolution::KV_SET;
 use services::wire::resolution::KvSet;
 
-/// The bytes that a text stands for. Those that are no text are written as 0x and hexadecimal digits.
+/// Converts text to bytes. Binary data is written as 0x followed by hexadecimal digits.
 pub fn bytes_of(text: &str) -> Vec<u8> {
     let digits = text.strip_prefix("0x");
     let bytes = digits.and_then(|digits| hex::decode(digits).ok());
     bytes.unwrap_or_else(|| text.as_bytes().to_vec())
 }
 
-/// The body for the text of an event: the fields of a `kv_set`, or else the text as it is.
+/// Returns the body for an event's text: the encoded fields for a `kv_set`, or else the text itself.
 pub(super) fn of_text(kind: &str, text: String) -> Vec<u8> {
     let set = if kind == KV_SET { kv_set(&text) } else { None };
     set.map_or_else(|| text.into_bytes(), |set| set.encode_to_vec())
 }
 
-/// Reads `key=KEY value=VALUE number=NUMBER`. The value may have spaces.
+/// Parses `key=KEY value=VALUE number=NUMBER`. The value may contain spaces.
 fn kv_set(text: &str) -> Option<KvSet> {
     let (key, rest) = text.strip_prefix("key=")?.split_once(" value=")?;
     let (value, number) = rest.rsplit_once(" number=")?;
@@ -28,13 +28,13 @@ fn kv_set(text: &str) -> Option<KvSet> {
     })
 }
 
-/// Advice for a body that is refused.
+/// Returns advice for a rejected body.
 pub(super) fn advice(kind: &str) -> &'static str {
     if kind == KV_SET {
         "write its text as `key=rate value=1.25 number=1`; the number is 1 more than the changes that `ordain-agent \
          resolutions value rate --json` shows"
     } else {
-        "docs/services/votes.md says what bodies of this type have"
+        "docs/services/votes.md describes the body of this type"
     }
 }
 
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_price_is_written_with_its_fields() {
+    fn kv_set_text_is_encoded_from_its_fields() {
         let set = |key: &[u8], value: &[u8], number| {
             let (key, value) = (key.to_vec().into(), value.to_vec().into());
             KvSet { key, value, number }.encode_to_vec()

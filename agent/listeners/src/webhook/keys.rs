@@ -2,9 +2,9 @@
 //!
 //! | key | record of this listener |
 //! |---|---|
-//! | `key/{hash}` | digest of the event that came with this key |
-//! | `slot/{number}` | hash of the key that has this slot; the next one to have it takes its place |
-//! | `next` | from where slots are free |
+//! | `key/{hash}` | digest of the event that was sent with this key |
+//! | `slot/{number}` | hash of the key in this slot; the slot's next key evicts it |
+//! | `next` | the first free slot |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use services::listeners::{EventError, EventStore};
 
-/// Most stored keys; the oldest one is replaced.
+/// Maximum number of stored keys. The oldest key is evicted.
 const KEYS_MAX: u64 = 10_000;
-/// Slots that are used between two writes of `next`. A restart skips this many at most.
+/// Number of slots used between two writes of `next`. A restart skips at most this many.
 const RESERVED: u64 = 100;
 const NEXT: &[u8] = b"next";
 
@@ -66,7 +66,7 @@ impl Keys {
         })
     }
 
-    /// None if another request with this key is being handled.
+    /// Returns `None` if another request with this key is in flight.
     pub(super) fn claim(&self, key: Hash) -> Option<Claim<'_>> {
         let is_free = self.under_way.lock().insert(key);
         // Created only if the key is free, since dropping it would release the key.
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_keys_are_remembered_over_restarts_and_the_oldest_make_room() {
+    async fn newest_keys_survive_restarts_and_oldest_are_evicted() {
         let disk = Arc::<Disk>::default();
         let keys = open(&disk).await;
         for number in 0..20 {
@@ -134,7 +134,7 @@ mod tests {
             claim.remember(&[number; 32]).await.unwrap();
         }
         assert_eq!(known(&keys, 0..20).await, (12..20).collect::<Vec<_>>());
-        // A slot and a key each, and `next`.
+        // One slot and one key per entry, plus `next`.
         assert_eq!(disk.pairs(), 17);
         let again = open(&disk).await;
         assert_eq!(known(&again, 0..20).await, (12..20).collect::<Vec<_>>());
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_key_is_in_one_hand_at_a_time() {
+    async fn key_can_be_claimed_by_one_request_only() {
         let keys = open(&Arc::default()).await;
         let claim = keys.claim([1; 32]);
         assert!(claim.is_some() && keys.claim([1; 32]).is_none() && keys.claim([2; 32]).is_some());

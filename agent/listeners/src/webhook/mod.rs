@@ -1,16 +1,16 @@
-//! The listener `webhook`: other programs of the member report events over HTTP.
+//! The listener `webhook`: the member's other applications report events over HTTP.
 //!
 //! ```text
 //! POST /events ─► rate, room ─► signature ─► key: new? ─► broadcast, durable ─► key kept ─► 200
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `request` | what a request says, and whether it may; pure |
-//! | `body` | what the text of an event stands for; pure |
-//! | `keys` | requests that were sent before |
-//! | `rate` | how many are taken in a second; pure |
-//! | `settings` | what the listener is told |
+//! | `request` | parses and authenticates a request; pure |
+//! | `body` | converts an event's text to a resolution body; pure |
+//! | `keys` | idempotency keys of earlier requests |
+//! | `rate` | the rate limit; pure |
+//! | `settings` | the listener's settings |
 //!
 //! For users: `docs/services/webhook.md`.
 
@@ -53,12 +53,12 @@ pub(crate) use settings::FILES;
 /// Name of the listener.
 pub const NAME: &str = "webhook";
 
-/// Largest request, with the body of a resolution in base64.
+/// Maximum request size, enough for a resolution body in base64.
 const BODY_BYTES_MAX: usize = 24 << 10;
-/// Most concurrent requests. Further ones are refused.
+/// Maximum number of concurrent requests. Additional requests are rejected.
 const UNDER_WAY_MAX: usize = 256;
 const CONNECTIONS_MAX: usize = 256;
-/// Time limits to receive a body, and to store an event.
+/// Timeouts for receiving a body and for storing an event.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 const WORK_TIME_MAX: Duration = Duration::from_secs(30);
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -84,7 +84,8 @@ pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>)
     let listen = &settings.listen;
     let busy = |error| {
         ListenError::Failed(format!(
-            "cannot listen on {listen}: {error}; next: see what runs there, or choose another address with Listen"
+            "cannot listen on {listen}: {error}; next: check which process uses the address, or set Listen \
+             to another one"
         ))
     };
     let bounds = Bounds {
@@ -94,7 +95,7 @@ pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>)
     let listener = bind(listen).await.map_err(busy)?;
     let incoming = Incoming::bounded(listener, acceptor, bounds).map_err(busy)?;
     let server = WebhookServer::open(&settings, store).await?;
-    tracing::info!("events are taken at {}", incoming.local_addr());
+    tracing::info!("accepting events at {}", incoming.local_addr());
     http1::serve(incoming, router(Arc::new(server)), ct).await;
     Err(ListenError::Cancelled)
 }
@@ -131,7 +132,8 @@ async fn take(State(server): State<Arc<WebhookServer>>, request: Request) -> Res
             response
         }
         Err(_) => {
-            let why = "the event is not durable yet; next: send the same request again, signed anew";
+            let why =
+                "the event is not durable yet; next: send the same request again with a fresh signature";
             answer(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": why}))
         }
     }
@@ -152,7 +154,8 @@ impl WebhookServer {
     /// Handles a request. Returns when the event is durable.
     async fn take(&self, request: Request) -> Result<(), Refusal> {
         let Ok(_room) = self.room.try_acquire() else {
-            let why = format!("{UNDER_WAY_MAX} requests are under way already; next: send it again later");
+            let why =
+                format!("{UNDER_WAY_MAX} requests are already in flight; next: send the request again later");
             return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why));
         };
         let (head, body) = request.into_parts();
@@ -163,13 +166,14 @@ impl WebhookServer {
         request::verify(&self.secret, signature, &body, now.as_secs())?;
         // After the signature check, so only authenticated senders use up the rate.
         if !self.rate.lock().take(Instant::now()) {
-            let why = "more requests in a second than Rate allows; next: send it again later".to_owned();
+            let why =
+                "the request rate exceeds the Rate setting; next: send the request again later".to_owned();
             return Err(Refusal(StatusCode::TOO_MANY_REQUESTS, why));
         }
         let event = request::read(&body)?;
         if !self.types.contains(&event.kind) {
             let why = format!(
-                "events of type {} are not taken here; next: add it to Types, or bring one of {}",
+                "events of type {} are not accepted; next: add the type to Types, or use one of {}",
                 event.kind,
                 self.types.join(", ")
             );
@@ -180,15 +184,14 @@ impl WebhookServer {
 
     async fn keep(&self, event: &Event) -> Result<(), Refusal> {
         let Some(claim) = self.keys.claim(event.key) else {
-            let why =
-                "a request with this key is under way; next: wait for its answer, or send it again later";
+            let why = "a request with this key is in flight; next: wait for its response, or send the request again later";
             return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
         };
         let digest = event.digest();
         match claim.known().await.map_err(refusal)? {
             Some(known) if known == digest => return Ok(()),
             Some(_) => {
-                let why = "this key came with another event before; next: give each event a key of its own";
+                let why = "this key was already used for another event; next: give each event a unique key";
                 return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
             }
             None => {}
@@ -209,7 +212,7 @@ async fn read_body(body: Body) -> Result<bytes::Bytes, Refusal> {
         Refusal(StatusCode::PAYLOAD_TOO_LARGE, why)
     };
     let too_slow = |_| {
-        let why = format!("the body has not come within {BODY_TIME_MAX:?}");
+        let why = format!("timed out after {BODY_TIME_MAX:?} waiting for the request body");
         Refusal(StatusCode::REQUEST_TIMEOUT, why)
     };
     let read = timeout(BODY_TIME_MAX, axum::body::to_bytes(body, BODY_BYTES_MAX)).await;
@@ -229,10 +232,13 @@ fn refusal(error: EventError) -> Refusal {
         EventError::Cancelled | EventError::Store(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
     let why = match error {
-        EventError::Cancelled => "the agent stops listening; next: send it again later".to_owned(),
+        EventError::Cancelled => {
+            "the listener is shutting down; next: send the request again later".to_owned()
+        }
         EventError::Store(error) => {
-            tracing::error!("an event is not kept: {error}");
-            "the agent cannot write to its disk; next: see its log, and send it again later".to_owned()
+            tracing::error!("cannot store an event: {error}");
+            "the agent cannot write to its disk; next: check its log, and send the request again later"
+                .to_owned()
         }
         EventError::BadBody(ref kind) => format!("{error}; next: {}", body::advice(kind)),
         error => error.to_string(),

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 pub(super) struct Rate {
     /// Interval between two requests.
     interval: Duration,
-    /// When the allowed requests are used up. At most a second in the past.
+    /// The time until which the request budget is used up. At most a second in the past.
     used_until: Instant,
 }
 
 impl Rate {
-    /// Starts at `since`. `per_second` is above 0.
+    /// Starts the limiter at `since`. `per_second` must be greater than 0.
     pub(super) fn new(per_second: u32, since: Instant) -> Self {
         Self {
             interval: Duration::from_secs(1) / per_second.max(1),
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_lets_through_what_was_set_and_a_rest_no_more() {
+    fn burst_is_capped_at_the_rate_even_after_idling() {
         let now = Instant::now();
         let mut rate = Rate::new(10, now);
         let mut count = |now| (0..100).filter(|_| rate.take(now)).count();

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::body;
 
-/// Most difference between the clocks of sender and agent, in seconds. Limits replays.
+/// Maximum clock skew between sender and agent, in seconds. Limits replays.
 const CLOCKS_APART_MAX: u64 = 300;
 const KEY_BYTES_MAX: usize = 128;
 
@@ -19,7 +19,7 @@ pub(super) struct Event {
     pub(super) kind: String,
     pub(super) body: Vec<u8>,
     pub(super) is_retracted: bool,
-    /// Hash of its idempotency key.
+    /// Hash of the event's idempotency key.
     pub(super) key: [u8; 32],
 }
 
@@ -35,7 +35,7 @@ struct EventJson {
     retract: bool,
 }
 
-/// Why a request is refused: a status and a text.
+/// The status and message with which a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Refusal(pub(super) StatusCode, pub(super) String);
 
@@ -58,21 +58,22 @@ pub(super) fn verify(
 ) -> Result<(), Refusal> {
     let (Some(time), Some(signature)) = (time, signature) else {
         return Err(Refusal::unauthorized(
-            "the headers ordain-time and ordain-signature are needed; next: sign the request as \
-             docs/services/webhook.md shows",
+            "the headers ordain-time and ordain-signature are required; next: sign the request as described \
+             in docs/services/webhook.md",
         ));
     };
     let signature = hex::decode(signature).unwrap_or_default();
     let signed = [time.as_bytes(), b".", body].concat();
     if hmac::verify(secret, &signed, &signature).is_err() {
         return Err(Refusal::unauthorized(
-            "the signature is not right; next: compare the secret, and sign ordain-time, a dot and the body as it is sent",
+            "the signature is invalid; next: check the secret, and sign ordain-time, a dot and the exact body",
         ));
     }
     match time.parse::<u64>() {
         Ok(time) if time.abs_diff(now) <= CLOCKS_APART_MAX => Ok(()),
         _ => Err(Refusal::unauthorized(
-            "ordain-time is more than 5 minutes off; next: set the clocks, and sign each request anew",
+            "ordain-time is more than 5 minutes off; next: synchronize the clocks, and sign each request \
+             with the current time",
         )),
     }
 }
@@ -82,16 +83,20 @@ pub(super) fn read(body: &[u8]) -> Result<Event, Refusal> {
         .map_err(|error| Refusal::bad(format!("the body is not the JSON of an event: {error}")))?;
     if !(1..=KEY_BYTES_MAX).contains(&event.key.len()) {
         return Err(Refusal::bad(format!(
-            "`key` needs 1 to {KEY_BYTES_MAX} characters, and another one for each event"
+            "`key` needs 1 to {KEY_BYTES_MAX} characters, and must be unique for each event"
         )));
     }
     let body = match (event.text, event.base64) {
         (Some(text), None) => body::of_text(&event.kind, text),
         (None, Some(text)) => {
             let decoded = STANDARD.decode(text);
-            decoded.map_err(|_| Refusal::bad("`base64` is not base64 with its padding"))?
+            decoded.map_err(|_| Refusal::bad("`base64` is not base64 with padding"))?
         }
-        _ => return Err(Refusal::bad("either `text` or `base64` is needed, and not both")),
+        _ => {
+            return Err(Refusal::bad(
+                "either `text` or `base64` is required, but not both",
+            ));
+        }
     };
     Ok(Event {
         kind: event.kind,
@@ -120,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_holds_for_its_time_its_body_and_five_minutes() {
+    fn signature_is_bound_to_time_and_body() {
         let signed = hmac::sign(&secret(), b"1000.body");
         let signature = hex::encode(signed.as_ref());
         let check = |time, body: &[u8], now| verify(&secret(), (Some(time), Some(&signature)), body, now);
@@ -135,7 +140,7 @@ mod tests {
             ("100", b"0.body", 1000),
         ] {
             let Err(Refusal(status, _)) = check(time, body, now) else {
-                panic!("{time} {now} was taken");
+                panic!("{time} {now} was accepted");
             };
             assert_eq!(status, StatusCode::UNAUTHORIZED);
         }
@@ -156,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_event_is_rejected_with_the_reason() {
         for (body, expected) in [
             ("", "not the JSON of an event"),
             (r#"{"type":"price","text":""}"#, "key"),

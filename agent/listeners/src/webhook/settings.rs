@@ -9,7 +9,7 @@ use ::settings::{Listen, ServerTls, pasted};
 use crate::settings::{RawSettings, SettingsError};
 
 const NAMES: [&str; 6] = ["Listen", "Secret", "Types", "Rate", "Certificate", "PrivateKey"];
-/// Settings that are paths of files.
+/// Settings that are file paths.
 pub(crate) const FILES: [&str; 3] = ["Secret", "Certificate", "PrivateKey"];
 const LISTEN: &str = "127.0.0.1:9053";
 const SECRET_BYTES_MIN: usize = 32;
@@ -17,13 +17,13 @@ const RATE: u32 = 100;
 
 pub(super) struct WebhookSettings {
     pub(super) listen: Listen,
-    /// None: plain HTTP.
+    /// `None` for plain HTTP.
     pub(super) tls: Option<ServerTls>,
     /// Secret for the signatures of senders.
     pub(super) secret: Vec<u8>,
     /// Accepted types of events.
     pub(super) types: Vec<String>,
-    /// Most requests per second.
+    /// Maximum number of requests per second.
     pub(super) rate: u32,
 }
 
@@ -36,7 +36,7 @@ impl WebhookSettings {
         };
         let types: Vec<_> = texts.list("Types").into_iter().map(str::to_owned).collect();
         if types.is_empty() {
-            texts.problem("Types is not set; name the types of events that senders may bring");
+            texts.problem("Types is not set; list the event types that senders may post");
         }
         let read = Self {
             listen: texts.parse(
@@ -51,7 +51,7 @@ impl WebhookSettings {
             rate: texts.number("Rate", RATE),
         };
         if read.rate == 0 {
-            texts.problem("Rate is 0, but at least one request in a second is expected");
+            texts.problem("Rate is 0, but at least one request per second is expected");
         }
         if read.tls.is_none() && !read.listen.is_loopback() {
             texts.problem(format!(
@@ -66,7 +66,8 @@ impl WebhookSettings {
 fn secret(texts: &mut RawSettings<'_>) -> Vec<u8> {
     let path = texts.text("Secret");
     if path.is_empty() {
-        texts.problem("Secret is not set; name a file with what senders sign with, such as `openssl rand -hex 32` makes");
+        texts.problem("Secret is not set; name a file with the senders' signing secret, generated for example by `openssl \
+             rand -hex 32`");
         return Vec::new();
     }
     match http_server::key_file::read(Path::new(path)) {
@@ -89,7 +90,7 @@ fn secret(texts: &mut RawSettings<'_>) -> Vec<u8> {
 fn tls(texts: &mut RawSettings<'_>) -> Option<ServerTls> {
     let [certificate, private_key] = ["Certificate", "PrivateKey"].map(|name| texts.text(name));
     if certificate.is_empty() != private_key.is_empty() {
-        texts.problem("Certificate and PrivateKey are only of use together");
+        texts.problem("Certificate and PrivateKey must be set together");
     }
     (!certificate.is_empty() && !private_key.is_empty()).then(|| ServerTls {
         private_key: private_key.into(),
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_listens_without_a_good_secret_and_types() {
+    fn missing_or_weak_secret_and_missing_types_are_rejected() {
         let error = read(&[]).err().unwrap().to_string();
         assert!(
             error.contains("Types is not set") && error.contains("Secret is not set"),

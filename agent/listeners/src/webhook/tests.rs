@@ -1,4 +1,4 @@
-//! Requests as programs send them, through the router.
+//! Tests that send requests through the router.
 
 use axum::http::Request as HttpRequest;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use crate::testing::Disk;
 
 const SECRET: &[u8] = b"a secret with more than 32 characters";
 
-/// Lets through a thousand requests a second, from `since` on.
+/// Builds a router that allows a thousand requests per second, starting at `since`.
 async fn router_on(records: &Arc<Disk>, since: Instant) -> Router {
     let store: Arc<dyn EventStore> = Arc::<Disk>::clone(records);
     let server = WebhookServer {
@@ -47,21 +47,21 @@ fn event(key: &str, text: &str, retract: bool) -> String {
 }
 
 #[test]
-fn whoever_brings_a_price_in_another_form_is_told_the_right_one() {
+fn malformed_kv_set_error_shows_the_expected_form() {
     let Refusal(status, why) = refusal(EventError::BadBody("kv_set".to_owned()));
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);
     assert!(why.contains("`key=rate value=1.25 number=1`"), "{why}");
 }
 
 #[tokio::test]
-async fn an_event_is_kept_once_and_its_key_belongs_to_it() {
+async fn event_is_stored_once_and_owns_its_key() {
     let disk = Arc::<Disk>::default();
     let router = router_on(&disk, Instant::now()).await;
     assert_eq!(send(&router, signed(&event("1", "7", false))).await.0, 200);
     assert_eq!(disk.wanted(), [("price".to_owned(), b"7".to_vec())]);
     assert_eq!(send(&router, signed(&event("2", "7", true))).await.0, 200);
     assert!(disk.wanted().is_empty());
-    // The first one comes again, late.
+    // A delayed duplicate of the first request arrives.
     assert_eq!(send(&router, signed(&event("1", "7", false))).await.0, 200);
     assert!(disk.wanted().is_empty());
     let (status, error) = send(&router, signed(&event("1", "8", false))).await;
@@ -72,10 +72,10 @@ async fn an_event_is_kept_once_and_its_key_belongs_to_it() {
 }
 
 #[tokio::test]
-async fn what_is_not_durable_is_not_answered_as_kept() {
+async fn event_is_not_acknowledged_until_durable() {
     let disk = Arc::<Disk>::default();
     let router = router_on(&disk, Instant::now()).await;
-    // The event; a slot for its key; the key.
+    // Crash at each write: the event, the key's slot, and the key.
     for writes in [0, 1, 2, 2] {
         disk.crash_after(Some(writes));
         assert_eq!(send(&router, signed(&event("1", "7", false))).await.0, 503);
@@ -86,7 +86,7 @@ async fn what_is_not_durable_is_not_answered_as_kept() {
 }
 
 #[tokio::test]
-async fn requests_that_may_not_are_refused_with_the_reason() {
+async fn unauthorized_requests_are_rejected_with_the_reason() {
     let disk = Arc::<Disk>::default();
     let router = router_on(&disk, Instant::now()).await;
     let mut forged = signed(&event("1", "7", false));

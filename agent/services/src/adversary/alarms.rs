@@ -1,4 +1,4 @@
-//! Entries that are due at a beat, for the episodes of `clock`.
+//! Entries that are scheduled for a beat, for the episodes of `clock`.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub(super) const ALARM: &str = "alarm";
 /// A channel before its first setup.
 pub(super) static BARE: LazyLock<Chain> = LazyLock::new(|| Chain::bare(Rules::default().with(Alarms)));
 
-/// A module for the test: its messages say how many milliseconds to wait, and under which key to count that it is over.
+/// A test module. Each message specifies a delay in milliseconds, and the key under which to count its expiry.
 pub(super) struct Alarms;
 
 impl Module for Alarms {
@@ -49,7 +49,8 @@ pub(super) fn times(chain: &Chain, key: u64) -> u64 {
     times.unwrap_or_default()
 }
 
-/// Has the administrators of these organisations tick from the next block on; none: the orderers.
+/// Builds a setup in which the administrators of these organisations tick from the next block. If the list is empty,
+/// the orderers tick.
 pub(super) fn setup_message(chain: &Chain, tickers: &[&str]) -> Bytes {
     let last = chain.read(setup::current);
     let alarms = state::wire::setup::Module {
@@ -64,7 +65,7 @@ pub(super) fn setup_message(chain: &Chain, tickers: &[&str]) -> Bytes {
 }
 
 #[test]
-fn entries_that_a_block_leaves_run_in_the_next_one() {
+fn leftover_entries_run_in_the_next_block() {
     let mut chain = BARE.clone();
     let message = setup_message(&chain, &[]);
     assert_eq!(chain.send(vec![message]), [Code::Ok]);

@@ -8,9 +8,9 @@
 //! | key | record of this listener |
 //! |---|---|
 //! | `trail` | the [`Cursor`](super::reader::Cursor) |
-//! | `blocks/{first}` | [`StoredEvents`]: what has happened in a group of blocks, written before anything of it is broadcast |
-//! | `released` | [`ReleasedRanges`]: redemptions that are done with |
-//! | `again` | from which block on it was told last to read again |
+//! | `blocks/{first}` | [`StoredEvents`]: the events of a group of blocks, written before any of them is broadcast |
+//! | `released` | [`ReleasedRanges`]: completed redemptions |
+//! | `again` | the last `ReadAgainFrom` value that was applied |
 
 mod start;
 
@@ -38,14 +38,14 @@ pub(crate) use start::Start;
 
 const CURSOR: &[u8] = b"trail";
 const RELEASED: &[u8] = b"released";
-/// Events that are reported at a time, to share writes.
+/// Number of events reported concurrently, so that they share writes.
 const TOGETHER_MAX: usize = 256;
 
-/// The chain as seen by all providers, with answers in the order of the settings.
+/// The chain as seen by all providers. Responses are in the order of the settings.
 pub(crate) trait Chain: Send + Sync {
-    /// The newest final blocks.
+    /// Returns each provider's latest final block.
     fn heads(&self) -> impl Future<Output = Vec<Result<u64, ProviderError>>> + Send;
-    /// The events in these blocks.
+    /// Returns each provider's events for these blocks.
     fn blocks(
         &self,
         first: u64,
@@ -76,7 +76,7 @@ struct StoredEvents {
     deposits: Vec<KeptDeposit>,
     #[prost(uint64, repeated, tag = "2")]
     released: Vec<u64>,
-    /// The last one of the blocks.
+    /// Number of the last block.
     #[prost(uint64, tag = "3")]
     last: u64,
 }
@@ -93,7 +93,7 @@ struct KeptDeposit {
     amount: u64,
 }
 
-/// A half-open range.
+/// Half-open ranges, as pairs of bounds.
 #[derive(Clone, PartialEq, Message)]
 struct ReleasedRanges {
     #[prost(uint64, repeated, tag = "1")]
@@ -171,7 +171,7 @@ impl KeptDeposit {
 }
 
 impl<C: Chain> Deposits<C> {
-    /// Resumes from the store. `names`: those of the providers.
+    /// Resumes from the store. `names` are the providers' names.
     pub(crate) async fn open(
         escrow: Escrow,
         chain: C,
@@ -216,7 +216,7 @@ impl<C: Chain> Deposits<C> {
         self.seen.subscribe()
     }
 
-    /// Returns the newest final block if all up to it were read.
+    /// Reads new blocks. Returns the latest final block if all blocks up to it were read.
     pub(crate) async fn catch_up(&mut self) -> Result<Option<u64>, EventError> {
         let heads = self.chain.heads().await;
         let reached = reached(&heads);
@@ -238,7 +238,7 @@ impl<C: Chain> Deposits<C> {
             let before = std::mem::replace(&mut seen.is_current, is_agreed);
             before != is_agreed
         });
-        // Not up to date while only some providers have the newest blocks.
+        // The listener is not up to date while only some providers have the latest blocks.
         let has_all = is_agreed && is_current(&heads);
         self.progress.note(has_all);
         self.report(has_all);
@@ -268,17 +268,17 @@ impl<C: Chain> Deposits<C> {
         self.keep_trail().await
     }
 
-    /// Handles a reorganisation. Events of the removed blocks are kept as doubtful, since the new blocks may have them
-    /// too.
+    /// Handles a reorganisation. Events of the removed blocks are kept as doubtful, since the new blocks may contain
+    /// them too.
     async fn take_back(&mut self) -> Result<(), EventError> {
         let Some(first) = self.reader.take_back() else {
             return Ok(());
         };
-        tracing::warn!("the chain was reorganised; its blocks are read again from {first} on");
+        tracing::warn!("the chain was reorganised; rereading from block {first}");
         if self.reader.cursor().groups.is_empty() && first > self.first_block {
             tracing::error!(
-                "the reorganisation goes back behind block {first}, further than this agent can follow: compare the \
-                 contract's balance with what is in circulation"
+                "the reorganisation reaches back beyond block {first}, deeper than this agent can follow: \
+                 compare the contract's balance with the amount in circulation"
             );
         }
         self.keep_trail().await?;
@@ -288,7 +288,7 @@ impl<C: Chain> Deposits<C> {
         Ok(())
     }
 
-    /// Retracts what is doubtful, unless it has happened again.
+    /// Retracts the doubtful events, except those that reappear in the new blocks.
     async fn retract_others(&mut self, kept: &StoredEvents) -> Result<(), EventError> {
         if self.doubtful.is_empty() {
             return Ok(());
@@ -302,7 +302,7 @@ impl<C: Chain> Deposits<C> {
         let gone: BTreeSet<_> = gone.collect();
         for deposit in gone {
             tracing::warn!(
-                "a deposit of {} is not in the chain any more; its transaction was {}",
+                "a deposit of {} is no longer on the chain; its transaction was {}",
                 deposit.amount,
                 hex::encode(&deposit.transaction)
             );
@@ -334,7 +334,7 @@ impl<C: Chain> Deposits<C> {
         self.store.set(CURSOR, &record).await
     }
 
-    /// What the voters have to write in the same way.
+    /// Returns the resolution body, which all voters must encode identically.
     fn body(&self, deposit: &KeptDeposit) -> Vec<u8> {
         let credit = CreditAccount {
             account: deposit.account.clone(),
@@ -350,7 +350,7 @@ impl<C: Chain> Deposits<C> {
         credit.encode_to_vec()
     }
 
-    /// Says at once what is wrong with a provider.
+    /// Logs new provider faults immediately.
     fn warn(&mut self) {
         for fault in self.health.news() {
             warn_of(&fault);
@@ -358,7 +358,7 @@ impl<C: Chain> Deposits<C> {
         self.progress.warn(self.health.faults());
     }
 
-    /// Says what has changed since the last round.
+    /// Logs the changes since the last round.
     fn report(&mut self, has_all: bool) {
         for line in self.health.report() {
             match line {
@@ -371,11 +371,11 @@ impl<C: Chain> Deposits<C> {
         }
         let asset = &self.escrow.asset;
         if has_all {
-            tracing::info!("the providers agree, and deposits of {asset} are read");
+            tracing::info!("the providers agree; reading deposits of {asset}");
         } else {
             tracing::warn!(
-                "no more than half of the providers agree on the newest blocks, so deposits of {asset} in them have to wait; \
-                 next: see what the log says of the providers, and add or replace some"
+                "no majority of the providers agrees on the latest blocks, so deposits of {asset} in them \
+                 are delayed; next: check the log for provider warnings, and add or replace providers"
             );
         }
     }
@@ -385,7 +385,9 @@ fn warn_of(fault: &str) {
     if fault.contains(NEXT) {
         tracing::warn!("{fault}");
     } else {
-        tracing::warn!("{fault}{NEXT}nothing while deposits arrive, else replace it");
+        tracing::warn!(
+            "{fault}{NEXT}no action is needed while deposits arrive; otherwise replace the provider"
+        );
     }
 }
 

@@ -1,4 +1,4 @@
-//! Where reading begins.
+//! Determines the block at which reading starts.
 
 use prost::Message as _;
 use services::listeners::{EventError, EventStore};
@@ -6,20 +6,20 @@ use services::listeners::{EventError, EventStore};
 use super::{CURSOR, blocks_key, read};
 use crate::ethereum::reader::Cursor;
 
-/// The value of `again_from` that was obeyed last.
+/// Key of the last `again_from` value that was applied.
 const AGAIN: &[u8] = b"again";
 
-/// What the settings say of it.
+/// The configured starting point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Start {
-    /// Nothing has happened before this block.
+    /// The contract has no events before this block.
     pub(crate) first_block: u64,
-    /// Read once more from this block on.
+    /// If set, reread the chain once from this block.
     pub(crate) again_from: Option<u64>,
 }
 
 impl Start {
-    /// The cursor from the store, moved if the settings say so.
+    /// Loads the cursor from the store, and moves it if the settings require that.
     pub(super) async fn cursor(&self, store: &dyn EventStore) -> Result<Cursor, EventError> {
         let mut cursor: Cursor = read(store, CURSOR).await?.unwrap_or_default();
         if cursor.next < self.first_block {
@@ -34,7 +34,7 @@ impl Start {
         }
         if from < cursor.next {
             tracing::info!(
-                "the blocks from {from} on are read again; what was credited stays so, and counts once"
+                "rereading from block {from}; deposits that were already credited are not credited again"
             );
             cursor = move_to(from, cursor, store).await?;
         }
@@ -43,7 +43,8 @@ impl Start {
     }
 }
 
-/// Events of the blocks that are left behind stay: they count once, and are not looked for among others.
+/// Moves the cursor. Events of the skipped blocks stay valid: they count once, and are not expected to reappear in
+/// other blocks.
 async fn move_to(next: u64, old: Cursor, store: &dyn EventStore) -> Result<Cursor, EventError> {
     let cursor = Cursor {
         next,

@@ -1,4 +1,4 @@
-//! A listener on a chain that reorganises, with providers that lag, limit and lie, and with an agent that crashes.
+//! Tests a listener against reorganisations, lagging, limited and Byzantine providers, and agent crashes.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -8,23 +8,23 @@ use parking_lot::Mutex;
 use super::*;
 use crate::testing::Disk;
 
-/// A block: which fork it is of, and the deposits in it, by number.
+/// A block: its fork, and the numbers of its deposits.
 type Block = (u8, Vec<u8>);
 
-/// A chain as one honest provider sees it, and others who are less so.
+/// A chain as seen by one honest provider and several faulty ones.
 #[derive(Clone, Default)]
 struct World(Arc<Mutex<Sight>>);
 
 #[derive(Default)]
 struct Sight {
     blocks: Vec<Block>,
-    /// How many blocks providers show in one answer; more are refused.
+    /// Maximum number of blocks per query; larger queries are refused.
     limit: u64,
-    /// The first provider adds a deposit to all that it shows.
+    /// The first provider adds a fake deposit to every response.
     has_liar: bool,
-    /// The second one is off.
+    /// The second provider is offline.
     has_silent: bool,
-    /// All but the first one lack so many blocks.
+    /// Number of blocks by which all providers but the first lag.
     lag: u64,
     questions: usize,
 }
@@ -39,7 +39,7 @@ fn deposit(number: u8) -> ChainEvent {
 }
 
 impl Sight {
-    /// Differs with all that comes before it.
+    /// Returns a hash that depends on all preceding blocks.
     fn hash(&self, end: usize) -> B256 {
         let forks: Vec<u8> = self.blocks[..end].iter().map(|(fork, _)| *fork).collect();
         alloy_primitives::keccak256(forks)
@@ -90,7 +90,7 @@ impl Chain for World {
 }
 
 impl World {
-    /// Blocks of fork 0, with one deposit each, from number 1 on.
+    /// Creates blocks on fork 0 with one deposit each, numbered from 1.
     fn of(count: u8) -> Self {
         let world = Self::default();
         {
@@ -101,7 +101,7 @@ impl World {
         world
     }
 
-    /// The last blocks are replaced by these ones of another fork.
+    /// Replaces the last `depth` blocks with blocks of another fork.
     fn reorganise(&self, depth: usize, fork: u8, blocks: &[&[u8]]) {
         let mut sight = self.0.lock();
         let kept = sight.blocks.len() - depth;
@@ -129,7 +129,7 @@ impl World {
     }
 }
 
-/// What the listener stands for, by the numbers of the deposits.
+/// Returns the numbers of the deposits that the listener currently votes for.
 fn wanted(disk: &Disk) -> Vec<u64> {
     let wanted = disk.wanted();
     let amount = |(kind, body): &(String, Vec<u8>)| {
@@ -143,7 +143,7 @@ fn wanted(disk: &Disk) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn each_deposit_is_brought_once_over_many_runs() {
+async fn each_deposit_is_reported_once_across_restarts() {
     let (world, disk) = (World::of(5), Arc::<Disk>::default());
     for count in [5, 8] {
         let mut listener = world.listener(&disk).await.unwrap();
@@ -157,14 +157,14 @@ async fn each_deposit_is_brought_once_over_many_runs() {
 }
 
 #[tokio::test]
-async fn what_a_reorganisation_takes_out_of_the_chain_is_retracted() {
+async fn deposits_removed_by_reorganisation_are_retracted() {
     let (world, disk) = (World::of(0), Arc::<Disk>::default());
     let mut listener = world.listener(&disk).await.unwrap();
     for number in 1..=6 {
         world.reorganise(0, 0, &[&[number]]);
         listener.catch_up().await.unwrap();
     }
-    // Of 4, 5 and 6 only 5 comes again, in another block.
+    // Of 4, 5 and 6, only 5 reappears, in a different block.
     world.reorganise(3, 1, &[&[], &[7, 5], &[], &[8]]);
     listener.catch_up().await.unwrap();
     assert_eq!(wanted(&disk), [1, 2, 3, 5, 7, 8]);
@@ -174,7 +174,7 @@ async fn what_a_reorganisation_takes_out_of_the_chain_is_retracted() {
 }
 
 #[tokio::test]
-async fn a_liar_and_a_silent_provider_change_nothing_one_at_a_time_and_stop_all_together() {
+async fn one_faulty_provider_is_tolerated_but_two_stall() {
     let (world, disk) = (World::of(5), Arc::<Disk>::default());
     let mut listener = world.listener(&disk).await.unwrap();
     world.0.lock().has_liar = true;
@@ -191,9 +191,9 @@ async fn a_liar_and_a_silent_provider_change_nothing_one_at_a_time_and_stop_all_
     assert!(listener.seen().borrow().is_current);
 }
 
-/// Nobody can say whether they are real, so they wait, and people are told.
+/// The blocks cannot be verified, so they wait and a warning is raised.
 #[tokio::test]
-async fn blocks_that_one_provider_alone_has_are_not_read_and_those_who_lack_them_are_named() {
+async fn blocks_from_a_single_provider_are_not_read() {
     let (world, disk) = (World::of(60), Arc::<Disk>::default());
     world.0.lock().lag = 50;
     let mut listener = world.listener(&disk).await.unwrap();
@@ -213,9 +213,9 @@ async fn blocks_that_one_provider_alone_has_are_not_read_and_those_who_lack_them
     assert!(behind < Some(opened.elapsed()), "all was read");
 }
 
-/// Such as after all providers have hidden some.
+/// Needed, for example, after all providers have omitted some deposits.
 #[tokio::test]
-async fn blocks_are_read_again_once_from_where_the_settings_say() {
+async fn read_again_setting_rereads_blocks_once() {
     let (world, disk) = (World::of(0), Arc::<Disk>::default());
     world.reorganise(0, 0, &[&[1], &[], &[], &[4]]);
     world.listener(&disk).await.unwrap().catch_up().await.unwrap();
@@ -238,7 +238,7 @@ async fn blocks_are_read_again_once_from_where_the_settings_say() {
 }
 
 #[tokio::test]
-async fn nothing_is_read_before_the_first_block_of_the_settings() {
+async fn blocks_before_configured_first_block_are_skipped() {
     let (world, disk) = (World::of(5), Arc::<Disk>::default());
     let start = Start {
         first_block: 3,
@@ -250,7 +250,7 @@ async fn nothing_is_read_before_the_first_block_of_the_settings() {
 }
 
 #[tokio::test]
-async fn ranges_shrink_to_what_providers_take_and_grow_again() {
+async fn ranges_shrink_to_provider_limit_and_grow_again() {
     let (world, disk) = (World::of(200), Arc::<Disk>::default());
     world.0.lock().limit = 7;
     let mut listener = world.listener(&disk).await.unwrap();
@@ -260,22 +260,22 @@ async fn ranges_shrink_to_what_providers_take_and_grow_again() {
     assert!((29..60).contains(&questions), "{questions}");
 }
 
-/// An agent that catches up asks for longer ranges than one that begins.
+/// An agent that is catching up requests longer ranges than one that has just started.
 #[tokio::test]
-async fn a_crash_in_a_long_range_has_no_deposit_retracted() {
+async fn crash_in_a_long_range_retracts_no_deposit() {
     let (world, disk) = (World::of(0), Arc::<Disk>::default());
-    // The first question is for 1,000 of them, and the second one for all others.
+    // The first query covers 1,000 blocks, and the second covers the rest.
     let mut blocks = vec![(0, Vec::new()); 2032];
     for (number, deposit) in [(5, 1), (1005, 2), (2020, 3)] {
         blocks[number].1.push(deposit);
     }
     world.0.lock().blocks = blocks;
-    // Up to the last deposit.
+    // Crash after the write of the last deposit.
     disk.crash_after(Some(6));
     let mut listener = world.listener(&disk).await.unwrap();
     listener.catch_up().await.unwrap_err();
     assert_eq!(wanted(&disk), [1, 2, 3]);
-    // Enough for the second range as it was.
+    // Enough writes for the second range at its original size.
     disk.crash_after(Some(5));
     let mut listener = world.listener(&disk).await.unwrap();
     listener.catch_up().await.unwrap();
@@ -283,9 +283,9 @@ async fn a_crash_in_a_long_range_has_no_deposit_retracted() {
     assert_eq!(world.0.lock().questions, 3);
 }
 
-/// Whatever has become durable before a crash: the next run comes to the same as one without it.
+/// Whichever writes survive a crash, the next run reaches the same result as a run without a crash.
 #[tokio::test]
-async fn a_crash_at_any_write_loses_nothing_and_leaves_nothing_behind() {
+async fn crash_at_any_write_gives_the_same_result() {
     for last in 0.. {
         let (world, disk) = (World::of(4), Arc::<Disk>::default());
         disk.crash_after(Some(last));

@@ -1,4 +1,4 @@
-//! What one provider says about the events in a range of blocks.
+//! Reads the events in a range of blocks from one provider.
 //!
 //! ```text
 //! hashes at both ends ─► logs, in parts if need be ─► a receipt: is that all? ─► the same hash at the end?
@@ -16,9 +16,10 @@ use crate::ethereum::blocks::{Blocks, ChainEvent};
 use crate::ethereum::contract::Log;
 use crate::ethereum::rpc::{Provider, ProviderError};
 
-/// Receipts or blocks that are requested at a time.
+/// Number of receipts or blocks requested concurrently.
 const TOGETHER_MAX: usize = 16;
-/// More logs are refused, so that fewer blocks are asked for. Answers have a limit too, but there may be many.
+/// A query with more logs is refused, so that the range shrinks. Each response has a size limit, but a query may need
+/// many responses.
 const LOGS_MAX: usize = 50_000;
 
 #[derive(Clone, Debug, Deserialize)]
@@ -49,7 +50,7 @@ async fn numbered(provider: &Provider, number: u64) -> Result<Block, ProviderErr
     block(provider, json!(U64::from(number))).await
 }
 
-/// The events of a contract.
+/// Reads a contract's events in a range of blocks.
 pub(super) async fn read(
     provider: &Provider,
     contract: Address,
@@ -63,7 +64,7 @@ pub(super) async fn read(
     let events: Vec<_> = stream::iter(reading).buffered(TOGETHER_MAX).try_collect().await?;
     let before = begin.parent_hash;
     let has_history = check_history(provider, begin, last).await;
-    // The hash covers all earlier blocks, so they did not change meanwhile either.
+    // The hash covers all earlier blocks, so they did not change in the meantime either.
     if numbered(provider, last).await?.hash != end {
         return Err(ProviderError::Behind);
     }
@@ -77,7 +78,8 @@ pub(super) async fn read(
     })
 }
 
-/// Asks for fewer blocks at a time if the provider refuses so many, so that it holds up nobody who shows more.
+/// Reads logs, splitting the range if the provider refuses it, so that a limited provider does not hold back the
+/// others.
 async fn logs(
     provider: &Provider,
     contract: Address,
@@ -100,7 +102,7 @@ async fn logs(
             log.address == contract && (next..=to).contains(&block)
         };
         if !some.iter().all(is_asked_for) {
-            return Err(wrong("it shows logs that it was not asked for"));
+            return Err(wrong("it returned logs that were not requested"));
         }
         logs.extend(some);
         if logs.len() > LOGS_MAX {
@@ -108,14 +110,14 @@ async fn logs(
         }
         next = to + 1;
     }
-    // It may have refused the number of logs, of which there are fewer elsewhere.
+    // The provider may have refused because of the number of logs, which can be lower in other ranges.
     let span = provider.span.load(Relaxed);
     provider.span.store(span.saturating_mul(2), Relaxed);
     Ok(logs)
 }
 
-/// Fails if the provider has deleted receipts of these blocks. Then it lacks logs too, and not every node says so. Nodes delete the
-/// oldest ones first, so the first transaction tells.
+/// Fails if the provider has pruned the receipts of these blocks. It then lacks the logs too, and not every node
+/// reports that. Nodes prune the oldest receipts first, so checking the first transaction is enough.
 async fn check_history(provider: &Provider, begin: Block, last: u64) -> Result<(), ProviderError> {
     let next = begin.number.saturating_to::<u64>() + 1;
     let others = stream::iter(next..=last).map(|number| numbered(provider, number));
@@ -135,7 +137,7 @@ async fn receipt(provider: &Provider, transaction: B256, block: U64) -> Result<R
         Ok(None) | Err(ProviderError::Refused(_) | ProviderError::Pruned) => {}
         Err(trouble) => return Err(trouble),
     }
-    // Many nodes forget the places of old transactions, and still have their receipts.
+    // Many nodes drop the index of old transactions but still have their receipts.
     let all: Option<Vec<Receipt>> = match provider.insist("eth_getBlockReceipts", json!([block])).await {
         Err(ProviderError::Refused(_)) => None,
         answer => answer?,
@@ -152,13 +154,13 @@ async fn event(provider: &Provider, log: &Log) -> Result<Option<ChainEvent>, Pro
         0
     };
     log.read(position)
-        .map_err(|_| wrong("it shows logs that the contract cannot have written"))
+        .map_err(|_| wrong("it returned logs that the contract cannot have emitted"))
 }
 
-/// The index of a log within its transaction, which is stable in reorganisations.
+/// Returns the index of a log within its transaction, which is stable across reorganisations.
 async fn position(provider: &Provider, log: &Log) -> Result<u32, ProviderError> {
     let logs = match receipt(provider, log.transaction_hash, log.block_number).await {
-        // It has just shown the log, so its chain has changed.
+        // The provider has just returned the log, so its chain must have changed.
         Err(ProviderError::Pruned) => return Err(ProviderError::Behind),
         receipt => receipt?.logs,
     };

@@ -1,4 +1,4 @@
-//! Collects answers of several providers, without waiting for slow ones that cannot change the result.
+//! Collects the responses of several providers, without waiting for slow ones that cannot change the result.
 //!
 //! ```text
 //! question ─────────── settled ──────────────────────── end: who is missing does not count
@@ -15,15 +15,15 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::ethereum::rpc::ProviderError;
 
-/// How long to wait for the remaining answers after the result is settled, to detect providers that differ.
+/// How long to wait for the remaining responses after the result is settled, to detect providers that disagree.
 const GRACE: Duration = Duration::from_secs(5);
-/// Time limit of a query with all its calls. After that it is split.
+/// Timeout for a query, including all its calls. A query that times out is split.
 const QUERY_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// Providers without an answer, by index, with the reason.
+/// Providers that did not respond, by index, with the reason.
 pub(super) type FailedProviders = BTreeMap<usize, ProviderError>;
 
-/// The providers without an answer.
+/// Returns the providers that did not respond.
 pub(super) fn late<T>(answers: &[Result<T, ProviderError>]) -> FailedProviders {
     let answers = answers.iter().enumerate();
     let silences = answers.filter_map(|(place, answer)| {
@@ -33,9 +33,9 @@ pub(super) fn late<T>(answers: &[Result<T, ProviderError>]) -> FailedProviders {
     silences.collect()
 }
 
-/// All answers, in order. `known` are providers that were late before. `is_settled` gets the number of missing answers,
-/// and returns whether these can no longer change the result. Missing answers are errors, so they never count as
-/// agreement.
+/// Returns all responses, in order. `known` lists providers that were late before. `is_settled` receives the number of
+/// missing responses, and returns whether they can no longer change the result. Missing responses are errors, so they
+/// never count as agreement.
 pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
     questions: Vec<F>,
     known: &FailedProviders,
@@ -72,7 +72,7 @@ pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
 }
 
 fn nothing_within(time: Duration) -> ProviderError {
-    ProviderError::Silent(format!("nothing has come within {}s", time.as_secs()))
+    ProviderError::Silent(format!("timed out after {}s", time.as_secs()))
 }
 
 #[cfg(test)]
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
     use crate::ethereum::reader::agreement::{is_settled, majority};
 
-    /// One provider for each pair: after how many seconds it answers, and what.
+    /// Simulates one provider per pair of delay in seconds and response.
     async fn ask(
         answers: &[(u64, u64)],
         known: &FailedProviders,
@@ -102,36 +102,36 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_one_is_not_waited_for_when_the_others_decide() {
+    async fn slow_provider_is_skipped_once_majority_agrees() {
         let (answers, time) = ask(&[(1, 7), (100, 7), (2, 7)], &FailedProviders::new()).await;
         assert!(seconds(7).contains(&time), "{time:?}");
         assert_eq!(answers, [Ok(7), Err(nothing_within(time)), Ok(7)]);
         let known = late(&answers);
         assert_eq!(known.keys().collect::<Vec<_>>(), [&1]);
-        // The next time it costs nothing, and what was wrong with it is still known.
+        // The next query does not wait for it, and its earlier error is still reported.
         let (again, time) = ask(&[(1, 7), (100, 7), (2, 7)], &known).await;
         assert!(seconds(2).contains(&time), "{time:?}");
         assert_eq!(again, answers);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn others_may_take_as_long_again_as_the_decision() {
+    async fn grace_period_matches_the_time_to_decide() {
         let (answers, time) = ask(&[(20, 7), (20, 7), (39, 8)], &FailedProviders::new()).await;
         assert!(seconds(39).contains(&time), "{time:?}");
         assert_eq!(answers, [Ok(7), Ok(7), Ok(8)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_one_is_waited_for_when_its_word_is_needed() {
+    async fn slow_provider_is_awaited_when_it_is_decisive() {
         let known = FailedProviders::from([(1, nothing_within(GRACE))]);
         let (answers, time) = ask(&[(1, 7), (100, 7), (2, 8)], &known).await;
         assert!(seconds(100).contains(&time), "{time:?}");
         assert_eq!(answers, [Ok(7), Ok(7), Ok(8)]);
     }
 
-    /// Such as when the others refuse the question, and are to be asked another one.
+    /// Happens, for example, when the others refuse the query and it has to be retried differently.
     #[tokio::test(start_paused = true)]
-    async fn a_slow_one_is_not_waited_for_when_its_word_would_decide_nothing_either() {
+    async fn slow_provider_is_skipped_when_no_majority_is_possible() {
         let answers = [(1, 7), (1, 8), (2, 9), (100, 7)];
         let (answers, time) = ask(&answers, &FailedProviders::new()).await;
         assert!(seconds(7).contains(&time), "{time:?}");
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_question_takes_for_ever_and_one_alone_does_not_decide() {
+    async fn query_times_out_without_trusting_a_single_provider() {
         let (answers, time) = ask(&[(1, 7), (9999, 7), (9999, 7)], &FailedProviders::new()).await;
         assert!(seconds(QUERY_TIMEOUT.as_secs()).contains(&time), "{time:?}");
         assert_eq!((majority(&answers), late(&answers).len()), (None, 2));

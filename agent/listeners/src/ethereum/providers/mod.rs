@@ -1,4 +1,4 @@
-//! Sends each query to all configured providers; callers compare the answers.
+//! Sends each query to all configured providers; callers compare the responses.
 
 mod events;
 mod gather;
@@ -23,10 +23,10 @@ use super::reader::agreement::{has_most, is_reached, is_settled, majority, reach
 use super::rpc::{Provider, ProviderError};
 use gather::{FailedProviders, gather, late};
 
-/// How long a late provider is not waited for.
+/// How long queries skip waiting for a provider that was late.
 const SLOW_PROVIDER_PENALTY: Duration = Duration::from_mins(5);
 
-/// What the channel counts in, in wei: `UNIT` of the contract.
+/// The channel's unit in wei, equal to the contract's `UNIT`.
 const UNIT: u64 = 1_000_000_000;
 
 /// When a block counts as final.
@@ -34,23 +34,23 @@ const UNIT: u64 = 1_000_000_000;
 pub(crate) enum Confirmations {
     /// When the chain has finalized it.
     Finalized,
-    /// After this number of further blocks.
+    /// After this many further blocks.
     Blocks(u64),
 }
 
-/// The providers, and the contract that they are asked about.
+/// The providers, and the contract that they are queried about.
 pub(crate) struct Providers {
     all: Vec<Provider>,
     pub(crate) chain_id: u64,
     pub(crate) contract: Address,
-    /// The channel that the contract should have been made for; zero: none.
+    /// The channel tag that the contract should have, or zero for none.
     channel: B256,
     confirmations: Confirmations,
-    /// Late providers, since this time.
+    /// The late providers, and when the list was last reset.
     late: Mutex<(Instant, FailedProviders)>,
 }
 
-/// An error for an invalid answer.
+/// Returns an error for an invalid response.
 fn wrong(what: &str) -> ProviderError {
     ProviderError::Wrong(what.to_owned())
 }
@@ -64,12 +64,12 @@ async fn result(provider: &Provider, question: Value) -> Result<Bytes, ProviderE
     provider.call("eth_call", question).await
 }
 
-/// Why providers do not agree. A refusal is more specific than other errors.
+/// Returns the reason why the providers do not agree. A refusal is more specific than other errors.
 fn trouble<T>(answers: Vec<Result<T, ProviderError>>) -> ProviderError {
     let mut troubles: Vec<_> = answers.into_iter().filter_map(Result::err).collect();
     troubles.sort_by_key(|trouble| !matches!(trouble, ProviderError::Refused(_)));
     let first = troubles.into_iter().next();
-    first.unwrap_or_else(|| wrong("it says something else than the others"))
+    first.unwrap_or_else(|| wrong("its response differs from the other providers'"))
 }
 
 async fn balance(provider: &Provider, question: Value) -> Result<u64, ProviderError> {
@@ -83,7 +83,7 @@ async fn has_code(provider: &Provider, question: Value) -> Result<bool, Provider
 }
 
 impl Providers {
-    /// For this contract.
+    /// Creates the provider set for a contract.
     pub(crate) fn new(all: Vec<Provider>, contract: &OutsideContract, confirmations: Confirmations) -> Self {
         let channel = contract.channel.map(|channel| channel.0);
         Self {
@@ -105,7 +105,7 @@ impl Providers {
         late.1.clone()
     }
 
-    /// Their names, in the order of the settings.
+    /// Returns the providers' names, in the order of the settings.
     pub(crate) fn names(&self) -> Vec<String> {
         self.all
             .iter()
@@ -113,8 +113,8 @@ impl Providers {
             .collect()
     }
 
-    /// Asks one provider after another until one answers, starting with the next in turn and ending with late ones.
-    /// Only for queries where a false answer does no harm.
+    /// Tries the providers one by one until one responds, starting at `turn` and trying late ones last. Use only for
+    /// queries where a false response is harmless.
     pub(crate) async fn ask_one<R: RpcRecv>(
         &self,
         turn: usize,
@@ -124,7 +124,7 @@ impl Providers {
         let (count, late) = (self.all.len(), self.lately());
         let mut places: Vec<_> = (0..count).map(|place| (turn + place) % count).collect();
         places.sort_by_key(|place| late.contains_key(place));
-        let mut trouble = wrong("there is no provider");
+        let mut trouble = wrong("no provider is configured");
         for place in places {
             match self.all[place].call(method, params.clone()).await {
                 Ok(answer) => return Ok(answer),
@@ -136,7 +136,8 @@ impl Providers {
         Err(trouble)
     }
 
-    /// A number that more than half of all providers name, or a higher one: the median if all answer. None sets it alone.
+    /// Returns the highest number that more than half of all providers report or exceed, which is the median if all
+    /// respond. No single provider can set it.
     pub(crate) async fn agreed_number(
         &self,
         method: &'static str,
@@ -148,7 +149,7 @@ impl Providers {
         reached(&numbers).ok_or_else(|| trouble(numbers))
     }
 
-    /// The result of a read-only call of the contract, if more than half of all providers say the same.
+    /// Returns the result of a read-only contract call, if more than half of all providers agree.
     pub(crate) async fn view(&self, data: &[u8]) -> Result<Bytes, ProviderError> {
         let question = json!([{"to": self.contract, "data": Bytes::copy_from_slice(data)}, "latest"]);
         let ask = |provider| result(provider, question.clone());
@@ -157,7 +158,7 @@ impl Providers {
         majority(&answers).cloned().ok_or_else(|| trouble(answers))
     }
 
-    /// What the contract had after a block, in units of the channel, if more than half of all providers say the same.
+    /// Returns the contract's balance after a block, in channel units, if more than half of all providers agree.
     pub(crate) async fn balance(&self, block: u64) -> Option<u64> {
         let question = json!([self.contract, U64::from(block)]);
         let ask = |provider| balance(provider, question.clone());
@@ -166,7 +167,7 @@ impl Providers {
         majority(&balances).copied()
     }
 
-    /// Whether the contract existed after a block, if more than half of all providers say the same.
+    /// Returns whether the contract existed after a block, if more than half of all providers agree.
     pub(crate) async fn has_code(&self, block: u64) -> Option<bool> {
         let question = json!([self.contract, U64::from(block)]);
         let ask = |provider| has_code(provider, question.clone());
@@ -175,7 +176,7 @@ impl Providers {
         majority(&answers).copied()
     }
 
-    /// Deposits at the contract of another channel are credited there.
+    /// Verifies that the contract belongs to this channel. Deposits to another channel's contract are credited there.
     async fn check_contract(&self, provider: &Provider) -> Result<(), ProviderError> {
         if provider.knows_contract.load(Relaxed) {
             return Ok(());
@@ -183,13 +184,13 @@ impl Providers {
         let call = json!({"to": self.contract, "data": Bytes::from(abi::channelCall.abi_encode())});
         let made_for = match provider.call::<Bytes>("eth_call", json!([call, "latest"])).await {
             Ok(answer) => B256::try_from(&answer[..]).unwrap_or_default(),
-            // The first contracts did not know of channels.
+            // The first version of the contract had no channel tag.
             Err(ProviderError::Refused(_)) => B256::ZERO,
             Err(trouble) => return Err(trouble),
         };
         if made_for != self.channel {
             return Err(wrong(&format!(
-                "the contract {} was made for the channel {made_for}, and not for {}",
+                "the contract {} was deployed for channel {made_for}, not for {}",
                 self.contract, self.channel
             )));
         }
@@ -197,12 +198,12 @@ impl Providers {
         Ok(())
     }
 
-    /// The newest final block.
+    /// Returns the provider's latest final block.
     async fn head(&self, provider: &Provider) -> Result<u64, ProviderError> {
         let chain: U64 = provider.call("eth_chainId", json!([])).await?;
         if chain != U64::from(self.chain_id) {
             return Err(wrong(&format!(
-                "it is for the chain {chain}, but the contract is on chain {}",
+                "it serves chain {chain}, but the contract is on chain {}",
                 self.chain_id
             )));
         }

@@ -1,4 +1,4 @@
-//! A listener with three providers on sockets of this test, of whom not all are well.
+//! Tests a listener with three local providers, some of which are faulty.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::ethereum::contract::abi::Deposited;
 use crate::ethereum::deposits::{Deposits, Escrow, Start};
 use crate::testing::Disk;
 
-/// Shorter than a single call without an answer.
+/// Shorter than the timeout of a single call.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Number of the newest block.
 const NEWEST: u8 = 99;
@@ -27,31 +27,31 @@ const CONTRACT: [u8; 20] = [7; 20];
 #[derive(Clone, Copy)]
 enum Health {
     Good,
-    /// It takes requests, and never answers.
+    /// Accepts requests and never responds.
     Silent,
-    /// Somebody else says that it is off.
+    /// A proxy reports that the provider is down.
     Off,
-    /// It says that the chain refuses what it is asked for.
+    /// Reports that the chain rejects every call.
     Refusing,
-    /// Its answers make no sense.
+    /// Returns malformed responses.
     Broken,
-    /// It has deleted old receipts, and shows nothing instead.
+    /// Has pruned old receipts, and returns empty results for them.
     Pruned,
-    /// It shows five blocks at a time.
+    /// Serves at most five blocks per query.
     Narrow,
-    /// It wants a fee without end.
+    /// Reports an unbounded fee.
     Greedy,
-    /// It says that the contract has nothing.
+    /// Reports that the contract's balance is zero.
     Denying,
 }
 
 /// Price of gas.
 const PRICE: u64 = 7;
 
-/// What the contract has in each block, in units of the channel.
+/// The contract's balance at every block, in channel units.
 const BALANCE: u64 = 500;
 
-/// What a node with this chain says.
+/// Returns the response of a node with this chain.
 fn result(method: &str, params: &Value) -> Value {
     let hash = |number: u8| B256::repeat_byte(number);
     let paid = json!({
@@ -163,7 +163,7 @@ fn contract() -> OutsideContract {
     }
 }
 
-/// A listener that asks such providers.
+/// Creates a listener with providers of the given health.
 async fn listener(health: [Health; 3], disk: &Arc<Disk>, progress: &Progress) -> Deposits<Providers> {
     let providers = providers(health).await;
     let escrow = Escrow {
@@ -177,23 +177,23 @@ async fn listener(health: [Health; 3], disk: &Arc<Disk>, progress: &Progress) ->
 }
 
 #[tokio::test]
-async fn a_silent_provider_is_named_and_does_not_hold_up_the_deposits_that_the_others_show() {
+async fn silent_provider_is_reported_and_delays_no_deposit() {
     let (disk, progress) = (Arc::<Disk>::default(), Progress::default());
     let health = [Health::Silent, Health::Good, Health::Good];
     let mut listener = listener(health, &disk, &progress).await;
     let read = timeout(TIMEOUT, listener.catch_up()).await;
-    read.expect("nobody waits for the silent one").unwrap();
+    read.expect("the silent provider is not awaited").unwrap();
     assert_eq!(disk.wanted().len(), 1);
     let warnings = progress.warnings();
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(
-        warnings[0].contains("does not answer: nothing has come within "),
+        warnings[0].contains("does not respond: timed out after "),
         "{warnings:?}"
     );
 }
 
 #[tokio::test]
-async fn one_provider_of_three_credits_nothing_while_the_others_are_off() {
+async fn one_of_three_providers_cannot_credit_a_deposit() {
     let (disk, progress) = (Arc::<Disk>::default(), Progress::default());
     let mut alone = listener([Health::Off, Health::Good, Health::Off], &disk, &progress).await;
     alone.catch_up().await.unwrap();
@@ -203,9 +203,9 @@ async fn one_provider_of_three_credits_nothing_while_the_others_are_off() {
     assert_eq!(disk.wanted().len(), 1);
 }
 
-/// It is no majority that has seen nothing.
+/// Pruned providers must not count as a majority that saw no deposits.
 #[tokio::test]
-async fn nobody_passes_over_deposits_since_nodes_have_deleted_old_receipts() {
+async fn pruned_providers_cause_no_skipped_deposits() {
     let (disk, progress) = (Arc::<Disk>::default(), Progress::default());
     let health = [Health::Pruned, Health::Good, Health::Pruned];
     let mut listener = listener(health, &disk, &progress).await;
@@ -214,13 +214,13 @@ async fn nobody_passes_over_deposits_since_nodes_have_deleted_old_receipts() {
     let warnings = progress.warnings();
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     assert!(
-        warnings[0].contains("has deleted what happened in block 0"),
+        warnings[0].contains("has pruned the history of block 0"),
         "{warnings:?}"
     );
 }
 
 #[tokio::test]
-async fn a_provider_that_shows_few_blocks_at_a_time_confirms_as_many_as_the_others() {
+async fn provider_with_small_range_limit_confirms_all_blocks() {
     let providers = providers([Health::Narrow, Health::Good, Health::Off]).await;
     let blocks = providers.blocks(0, u64::from(NEWEST)).await;
     assert_eq!(blocks[0], blocks[1]);
@@ -238,7 +238,7 @@ async fn no_provider_alone_sets_the_fee_or_the_nonce() {
 }
 
 #[tokio::test]
-async fn no_provider_alone_says_what_the_contract_has() {
+async fn single_provider_cannot_set_the_contract_balance() {
     let two = [Health::Denying, Health::Good, Health::Good];
     let balance = providers(two).await.balance(NEWEST.into()).await;
     assert_eq!(balance, Some(BALANCE));
@@ -263,12 +263,12 @@ async fn the_contract_of_another_channel_is_not_read() {
         Confirmations::Finalized,
     );
     let trouble = providers.heads().await.remove(0).unwrap_err().to_string();
-    assert!(trouble.contains("was made for the channel 0x00"), "{trouble}");
+    assert!(trouble.contains("was deployed for channel 0x00"), "{trouble}");
 }
 
-/// It would lose each race against the others: its connection is closed with each question that is given up.
+/// Otherwise it would lose every race against the others, because each abandoned query closes its connection.
 #[tokio::test(start_paused = true)]
-async fn a_provider_that_was_late_once_gets_time_again_while_many_blocks_are_read() {
+async fn late_provider_is_retried_during_long_catch_up() {
     let providers = Providers::new(Vec::new(), &contract(), Confirmations::Finalized);
     let silent = ProviderError::Silent("off".to_owned());
     providers.late.lock().1.insert(0, silent);
@@ -277,18 +277,18 @@ async fn a_provider_that_was_late_once_gets_time_again_while_many_blocks_are_rea
     assert!(providers.lately().is_empty());
 }
 
-/// Each redemption takes several of them.
+/// Each redemption needs several such queries.
 #[tokio::test]
-async fn questions_to_one_provider_go_to_a_silent_one_last() {
+async fn single_provider_queries_try_silent_provider_last() {
     let providers = providers([Health::Silent, Health::Good, Health::Good]).await;
     providers.heads().await;
     let asked = providers.ask_one::<U64>(0, "eth_chainId", json!([]));
     let answer = timeout(TIMEOUT, asked).await;
-    assert_eq!(answer.expect("another one is asked first"), Ok(U64::from(1)));
+    assert_eq!(answer.expect("another provider is tried first"), Ok(U64::from(1)));
 }
 
 #[tokio::test]
-async fn what_the_chain_refuses_is_known_although_others_are_off_or_broken() {
+async fn refusal_is_reported_although_other_providers_fail() {
     for last in [Health::Off, Health::Broken] {
         let providers = providers([Health::Off, Health::Refusing, last]).await;
         let answer = providers.ask_one::<U64>(0, "eth_estimateGas", json!([])).await;

@@ -1,4 +1,4 @@
-//! Majority decisions over the answers of all providers.
+//! Majority decisions over the responses of all providers.
 
 use std::cmp::Reverse;
 
@@ -7,14 +7,14 @@ use crate::ethereum::rpc::ProviderError;
 /// Normal difference between healthy providers: finality advances in steps of 32 blocks.
 pub(super) const LAG_MAX: u64 = 32;
 
-/// The answer of more than half of all providers.
+/// Returns the response shared by more than half of all providers.
 pub(crate) fn majority<T: PartialEq>(answers: &[Result<T, ProviderError>]) -> Option<&T> {
     let good = || answers.iter().filter_map(|answer| answer.as_ref().ok());
     let votes = |one: &T| good().filter(|other| *other == one).count();
     good().find(|one| 2 * votes(one) > answers.len())
 }
 
-/// Whether missing answers can no longer change the majority.
+/// Returns whether missing responses can no longer change the majority.
 pub(crate) fn is_settled<T: PartialEq>(answers: &[Result<T, ProviderError>], missing: usize) -> bool {
     let good = || answers.iter().filter_map(|answer| answer.as_ref().ok());
     let votes = good().map(|one| good().filter(|other| *other == one).count());
@@ -22,7 +22,7 @@ pub(crate) fn is_settled<T: PartialEq>(answers: &[Result<T, ProviderError>], mis
     2 * most > answers.len() || 2 * (most + missing) <= answers.len()
 }
 
-/// Whether more than half of all providers have answered.
+/// Returns whether more than half of all providers have responded.
 pub(crate) fn has_most<T>(answers: &[Result<T, ProviderError>], _missing: usize) -> bool {
     2 * answers.iter().flatten().count() > answers.len()
 }
@@ -32,13 +32,13 @@ pub(crate) fn reached(heads: &[Result<u64, ProviderError>]) -> Option<u64> {
     newest_first(heads).get(heads.len() / 2).copied()
 }
 
-/// Whether missing answers can no longer change [`reached`] by much.
+/// Returns whether missing responses can no longer change [`reached`] significantly.
 pub(crate) fn is_reached(heads: &[Result<u64, ProviderError>], missing: usize) -> bool {
     let (known, half) = (newest_first(heads), heads.len() / 2);
     if known.len() + missing <= half {
         return true;
     }
-    // The best case: all missing ones have newer blocks.
+    // The best case: all missing providers have newer blocks.
     let most = half.checked_sub(missing).and_then(|place| known.get(place));
     let reached = known.get(half);
     most.zip(reached)
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_three_decides_nothing_and_holds_up_nothing() {
+    fn one_of_three_can_neither_decide_nor_block() {
         assert_eq!(majority(&[Ok(1), Ok(2), Ok(2)]), Some(&2));
         assert_eq!(majority(&[silent(), Ok(2), Ok(2)]), Some(&2));
         assert_eq!(majority(&[silent(), Ok(1), Ok(2)]), None);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_that_only_half_of_them_have_are_missing() {
+    fn blocks_known_to_only_half_are_not_current() {
         assert!(is_current(&[Ok(132), Ok(100), silent()]));
         assert!(!is_current(&[Ok(133), Ok(100), silent()]));
         assert!(is_current(&[Ok(133), Ok(100), Ok(133)]));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_missing_while_it_can_change_something() {
+    fn missing_response_is_awaited_while_it_matters() {
         assert!(is_settled(&[Ok(1), Ok(1), silent()], 1));
         assert!(!is_settled(&[Ok(1), Ok(2), silent()], 1));
         assert!(!is_settled(&[Ok(1), silent(), silent()], 1));
@@ -99,12 +99,12 @@ mod tests {
         assert!(!is_reached(&[Ok(100), silent(), silent()], 1));
         assert!(!is_reached(&[Ok(100), silent(), silent()], 2));
         assert!(is_reached(&[silent(), silent(), silent()], 1));
-        // One that shows blocks that nobody else has.
+        // One provider reports blocks that no other has.
         assert!(is_reached(&[Ok(999), Ok(100), Ok(100), Ok(100), silent()], 1));
     }
 
     #[test]
-    fn one_alone_decides_and_two_only_together() {
+    fn single_provider_decides_and_two_must_agree() {
         assert_eq!((majority(&[Ok(1)]), reached(&[Ok(5)])), (Some(&1), Some(5)));
         assert_eq!(
             (majority(&[Ok(1), Ok(1)]), reached(&[Ok(5), Ok(6)])),

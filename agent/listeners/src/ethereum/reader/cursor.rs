@@ -11,10 +11,10 @@ pub(super) const DEPTH: u64 = 256;
 /// How far the listener has read.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Cursor {
-    /// The first block that was not read.
+    /// The first unread block.
     #[prost(uint64, tag = "1")]
     pub(crate) next: u64,
-    /// The last blocks, in the groups in which they were read.
+    /// The most recent blocks, in the groups in which they were read.
     #[prost(message, repeated, tag = "2")]
     pub(crate) groups: Vec<Group>,
     /// First blocks of groups that were removed and not replaced yet.
@@ -27,13 +27,13 @@ pub(crate) struct Cursor {
 pub(crate) struct Group {
     #[prost(uint64, tag = "1")]
     pub(crate) first: u64,
-    /// Hash of the last one.
+    /// Hash of the group's last block.
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) end: Vec<u8>,
 }
 
 impl Cursor {
-    /// Whether blocks with this parent hash follow this group.
+    /// Returns whether blocks with this parent hash extend the last group.
     pub(super) fn is_followed_by(&self, before: &B256) -> bool {
         self.groups
             .last()
@@ -50,7 +50,7 @@ impl Cursor {
             first: blocks.first,
             end: blocks.end.to_vec(),
         });
-        // The next group has to start this far back too.
+        // A group is old only if the next group also starts that far back.
         let is_old = |after: &Group| after.first + DEPTH <= blocks.last;
         let old = self
             .groups
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_can_still_be_taken_back_is_kept() {
+    fn only_groups_within_reorganisation_depth_are_kept() {
         let mut cursor = Cursor::default();
         assert!(cursor.add(&blocks(0, 999)).is_empty());
         assert!(cursor.add(&blocks(1000, 1000)).is_empty());
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_taken_back_matters_until_others_are_read_in_its_place() {
+    fn removed_groups_are_tracked_until_replaced() {
         let mut cursor = Cursor::default();
         for number in 0..4 {
             cursor.add(&blocks(number, number));
@@ -110,9 +110,9 @@ mod tests {
         assert_eq!((cursor.next, cursor.taken_back.len()), (6, 0));
     }
 
-    /// It lies on the disk of agents.
+    /// The encoding is stored on agents' disks.
     #[test]
-    fn its_bytes_stay_as_they_are() {
+    fn encoding_is_stable() {
         let mut cursor = Cursor::default();
         cursor.add(&blocks(5, 7));
         let hash = format!("{}01", "00".repeat(31));

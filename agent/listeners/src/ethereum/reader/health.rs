@@ -8,9 +8,9 @@ use crate::ethereum::rpc::ProviderError;
 /// A fault of a provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It gives no usable answer.
+    /// The provider returns no usable response.
     ProviderError(ProviderError),
-    /// It has deleted what happened in old blocks.
+    /// The provider has pruned the history of old blocks.
     Pruned {
         first: u64,
     },
@@ -18,19 +18,19 @@ pub(crate) enum Fault {
         blocks: u64,
         newest: String,
     },
-    /// Its answers differ from the majority.
+    /// The provider's responses differ from the majority.
     Differs {
-        /// About the blocks from this one
+        /// First block of the disputed range.
         first: u64,
         last: u64,
     },
 }
 
-/// Rounds in a row without a fault after which it is over: ten minutes, unless the settings say otherwise. So the log has a fault
-/// that comes and goes once.
+/// Consecutive fault-free rounds after which a fault counts as resolved: ten minutes with the default settings. An
+/// intermittent fault is therefore logged only once.
 const GOOD_ROUNDS: u32 = 50;
 
-/// Stands before the next step of a warning that has one of its own.
+/// Precedes the advice in a warning that includes its own next step.
 pub(crate) const NEXT: &str = "; next: ";
 
 /// Faults that were logged and are not resolved.
@@ -48,7 +48,7 @@ impl<T: PartialEq> ReportedFaults<T> {
         }
     }
 
-    /// Adds the fault of a round, or none. Returns whether to log a change.
+    /// Records a round's fault, if any. Returns whether to log a change.
     pub(crate) fn note(&mut self, fault: Option<T>) -> bool {
         let Some(fault) = fault else {
             self.good_rounds = self.good_rounds.saturating_add(1);
@@ -64,9 +64,9 @@ impl<T: PartialEq> ReportedFaults<T> {
 #[derive(Debug)]
 struct ProviderHealth {
     name: String,
-    /// The fault at the last query for its newest block.
+    /// The fault from the last query for the provider's latest block.
     head: Option<Fault>,
-    /// The fault at the last query for events. Most rounds have none.
+    /// The fault from the last query for events. Most rounds have no such query.
     blocks: Option<Fault>,
     told: ReportedFaults<Discriminant<Fault>>,
 }
@@ -97,7 +97,7 @@ impl ProvidersHealth {
         Self(names.into_iter().map(ProviderHealth::new).collect())
     }
 
-    /// Updates which providers lag or do not answer.
+    /// Records which providers lag or do not respond.
     pub(crate) fn note_heads(&mut self, heads: &[Result<u64, ProviderError>]) {
         let known = heads.iter().zip(&self.0);
         let known = known.filter_map(|(head, provider)| Some((*head.as_ref().ok()?, provider.name.clone())));
@@ -105,7 +105,7 @@ impl ProvidersHealth {
         for (provider, head) in self.0.iter_mut().zip(heads) {
             provider.head = match (head, &newest) {
                 (Err(trouble), _) => {
-                    // Reports only one fault.
+                    // Report only one fault per provider.
                     provider.blocks = None;
                     Some(Fault::ProviderError(trouble.clone()))
                 }
@@ -118,7 +118,7 @@ impl ProvidersHealth {
         }
     }
 
-    /// Updates which providers have refused a query for these blocks, or differ from `agreed`.
+    /// Records which providers refused a query for these blocks, or differ from `agreed`.
     pub(crate) fn note_answers<T: PartialEq>(
         &mut self,
         (first, last): (u64, u64),
@@ -130,8 +130,8 @@ impl ProvidersHealth {
                 continue;
             }
             provider.blocks = match (answer, agreed) {
-                // Lags were reported before, a reorganisation is no fault, and without a majority there is nothing to
-                // differ from.
+                // Lag was already reported, a reorganisation is not a fault, and without a majority there is nothing to
+                // compare with.
                 (Err(ProviderError::Behind), _) | (Ok(_), None) => continue,
                 (Err(ProviderError::Pruned), _) => Some(Fault::Pruned { first }),
                 (Err(trouble), _) => Some(Fault::ProviderError(trouble.clone())),
@@ -146,7 +146,7 @@ impl ProvidersHealth {
         found.map(|(_, text)| text).collect()
     }
 
-    /// New warnings during a round, which may take hours.
+    /// Returns the new warnings so far in a round, which may take hours.
     pub(crate) fn news(&mut self) -> Vec<String> {
         let news = self.0.iter_mut().filter_map(|provider| {
             let (kind, text) = provider.fault()?;
@@ -155,7 +155,7 @@ impl ProvidersHealth {
         news.collect()
     }
 
-    /// Ends a round. Returns what to log: warnings, and faults that are resolved.
+    /// Ends a round. Returns the lines to log: warnings and resolved faults.
     pub(crate) fn report(&mut self) -> Vec<Result<String, String>> {
         let mut lines = Vec::new();
         for provider in &mut self.0 {
@@ -163,10 +163,7 @@ impl ProvidersHealth {
             if provider.told.note(kind) {
                 lines.push(match text {
                     Some(text) => Err(text),
-                    None => Ok(format!(
-                        "provider {} answers like the others again",
-                        provider.name
-                    )),
+                    None => Ok(format!("provider {} agrees with the others again", provider.name)),
                 });
             }
         }
@@ -178,14 +175,15 @@ fn text(name: &str, fault: &Fault) -> String {
     match fault {
         Fault::ProviderError(trouble) => format!("provider {name} {trouble}"),
         Fault::Pruned { first } => format!(
-            "provider {name} has deleted what happened in block {first}, and does not count{NEXT}if the contract was deployed \
-             later, set FirstBlock to the block of its deployment; else take a provider that keeps all receipts"
+            "provider {name} has pruned the history of block {first}, and is ignored{NEXT}if the contract \
+             was deployed later, set FirstBlock to its deployment block; otherwise use a provider that keeps \
+             all receipts"
         ),
         Fault::Lags { blocks, newest } => {
             format!("provider {name} is {blocks} blocks behind provider {newest}")
         }
         Fault::Differs { first, last } => format!(
-            "provider {name} says something else about the blocks {first} to {last} than most others, and does not count"
+            "provider {name} disagrees with the majority about blocks {first} to {last}, and is ignored"
         ),
     }
 }
@@ -199,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_is_said_once_with_the_name() {
+    fn each_change_is_logged_once_with_provider_name() {
         let names = ["a", "b", "c"].map(str::to_owned).into();
         let mut health = ProvidersHealth::new(names);
         for round in 0..2 {
@@ -212,11 +210,11 @@ mod tests {
             }
             let lines: Vec<_> = lines.into_iter().map(Result::unwrap_err).collect();
             assert!(
-                lines[0].starts_with("provider a says something else about the blocks 90 to 100"),
+                lines[0].starts_with("provider a disagrees with the majority about blocks 90 to 100"),
                 "{lines:?}"
             );
             assert_eq!(lines[1], "provider b is 40 blocks behind provider a");
-            assert_eq!(lines[2], "provider c does not answer: connection refused");
+            assert_eq!(lines[2], "provider c does not respond: connection refused");
         }
         health.note_heads(&[Ok(101), Ok(101), Ok(99)]);
         health.note_answers(
@@ -230,39 +228,35 @@ mod tests {
         }
         let lines = health.report();
         assert_eq!(lines.len(), 3);
-        assert_eq!(
-            lines[0],
-            Ok("provider a answers like the others again".to_owned())
-        );
+        assert_eq!(lines[0], Ok("provider a agrees with the others again".to_owned()));
         assert!(lines.iter().all(Result::is_ok));
     }
 
     #[test]
-    fn a_new_fault_is_said_at_once_and_not_again_at_the_end_of_the_round() {
+    fn new_fault_is_logged_immediately_and_only_once() {
         let mut health = ProvidersHealth::new(["a", "b"].map(str::to_owned).into());
         health.note_heads(&[Ok(100), silent()]);
-        let faults = ["provider b does not answer: connection refused"];
+        let faults = ["provider b does not respond: connection refused"];
         assert_eq!(health.news(), faults);
         assert_eq!(health.faults(), faults);
         assert!(health.news().is_empty() && health.report().is_empty());
     }
 
     #[test]
-    fn who_has_deleted_old_blocks_is_told_with_what_to_do() {
+    fn pruned_provider_warning_includes_advice() {
         let mut health = ProvidersHealth::new(["a", "b"].map(str::to_owned).into());
         health.note_heads(&[Ok(100), Ok(100)]);
         health.note_answers((7, 100), &[Err(ProviderError::Pruned), Ok(7)], None);
         let faults = health.faults();
         assert_eq!(faults.len(), 1);
-        let told =
-            "provider a has deleted what happened in block 7, and does not count; next: if the contract";
+        let told = "provider a has pruned the history of block 7, and is ignored; next: if the contract";
         assert!(faults[0].starts_with(told), "{faults:?}");
         assert!(faults[0].contains("set FirstBlock"), "{faults:?}");
     }
 
-    /// Ethereum has new final blocks every six minutes, and the providers are asked for them every few seconds.
+    /// Ethereum finalizes new blocks every six minutes, but the providers are polled every few seconds.
     #[test]
-    fn who_lies_about_blocks_is_known_until_it_tells_the_truth_about_others() {
+    fn disagreeing_provider_stays_flagged_until_it_agrees() {
         let mut health = ProvidersHealth::new(["a", "b", "c"].map(str::to_owned).into());
         health.note_heads(&[Ok(100), Ok(100), Ok(100)]);
         health.note_answers((1, 100), &[Ok(7), Ok(8), Ok(8)], Some(&8));
@@ -279,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_and_goes_is_said_once() {
+    fn intermittent_fault_is_logged_once() {
         let mut health = ProvidersHealth::new(["a", "b"].map(str::to_owned).into());
         let mut lines = Vec::new();
         for round in 0..1000 {
@@ -293,7 +287,7 @@ mod tests {
             lines.extend(health.report());
         }
         let expected = [
-            "provider b does not answer: connection refused",
+            "provider b does not respond: connection refused",
             "provider b is 40 blocks behind provider a",
         ];
         assert_eq!(lines, expected.map(|line| Err(line.to_owned())));

@@ -1,4 +1,4 @@
-//! Decides which blocks to read next, and evaluates the answers of the providers, without I/O.
+//! Decides which blocks to read next, and evaluates the providers' responses, without I/O.
 //!
 //! ```text
 //!                 heads ─► next(): blocks first to last ─► answers ─► judge()
@@ -20,13 +20,13 @@ use agreement::majority;
 
 pub(crate) use cursor::Cursor;
 
-/// Initial and largest number of blocks in a query.
+/// Initial and maximum number of blocks in a query.
 const SPAN_FIRST: u64 = 1000;
 const SPAN_MAX: u64 = 10_000;
-/// Most events that are handled together, unless one block has more.
+/// Maximum number of events handled together, unless a single block has more.
 const EVENTS_MAX: usize = 5000;
 
-/// Reads the chain from a cursor on.
+/// Reads the chain, starting at a cursor.
 #[derive(Debug)]
 pub(crate) struct Reader {
     cursor: Cursor,
@@ -70,7 +70,7 @@ impl Reader {
         (first <= reached).then(|| (first, reached.min(first + self.span - 1)))
     }
 
-    /// Evaluates the answers for the blocks of [`next`](Self::next).
+    /// Evaluates the responses for the blocks of [`next`](Self::next).
     pub(crate) fn judge(
         &mut self,
         (first, last): (u64, u64),
@@ -90,7 +90,7 @@ impl Reader {
             return Verdict::Again;
         }
         let Some(blocks) = agreed else {
-            // Some providers do not answer queries that are too large.
+            // Some providers do not respond to queries that are too large.
             if answers.iter().any(is_silent) {
                 self.span = (last - first).div_ceil(2).max(1);
             }

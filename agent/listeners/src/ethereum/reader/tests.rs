@@ -25,7 +25,7 @@ fn refused() -> Result<Blocks, ProviderError> {
 }
 
 #[test]
-fn it_asks_up_to_the_newest_block_and_never_behind_it() {
+fn query_never_goes_past_the_latest_block() {
     let reader = reader(7);
     assert_eq!(reader.next(6), None);
     assert_eq!(reader.next(7), Some((7, 7)));
@@ -45,9 +45,9 @@ fn a_refusal_halves_the_range_until_one_block_is_left() {
     assert_eq!(lasts, [5, 2, 0]);
 }
 
-/// Such as one whose time is up before it has found everything, or whose answer is too long.
+/// For example, a provider that times out before finding all logs, or whose response is too long.
 #[test]
-fn providers_that_fall_silent_are_asked_for_less_the_next_time() {
+fn silent_providers_get_a_smaller_next_query() {
     let mut reader = reader(0);
     let silent = || Err(ProviderError::Silent("nothing has come".to_owned()));
     for last in [5, 2, 0, 0] {
@@ -58,7 +58,7 @@ fn providers_that_fall_silent_are_asked_for_less_the_next_time() {
 }
 
 #[test]
-fn a_limit_that_shows_only_in_time_is_met_seldom() {
+fn timeout_based_limit_is_rarely_hit() {
     let mut reader = reader(0);
     let mut silences = 0;
     for _ in 0..200 {
@@ -79,7 +79,7 @@ fn a_limit_that_shows_only_in_time_is_met_seldom() {
     assert!((5..15).contains(&silences), "{silences}");
 }
 
-/// One that allows less than the others does not slow them down.
+/// A provider with a lower limit does not slow down the others.
 #[test]
 fn a_refusal_does_not_count_against_a_majority() {
     let mut reader = reader(0);
@@ -90,14 +90,14 @@ fn a_refusal_does_not_count_against_a_majority() {
 }
 
 #[test]
-fn more_happenings_than_can_be_kept_together_are_read_in_smaller_ranges() {
+fn range_shrinks_when_there_are_too_many_events() {
     let mut reader = reader(0);
     let many = EVENTS_MAX + 1;
     let asked = reader.next(5).unwrap();
     assert_eq!(reader.judge(asked, &[Ok(blocks(asked, many))]), Verdict::Again);
     let fewer = reader.next(5).unwrap();
     assert!(fewer.1 < asked.1);
-    // One block cannot be read in parts.
+    // A single block cannot be split.
     let one = blocks((0, 0), many);
     assert_eq!(reader.judge((0, 0), &[Ok(one.clone())]), Verdict::Read(one));
 }

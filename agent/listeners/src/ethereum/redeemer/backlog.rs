@@ -4,7 +4,7 @@
 //! numbers, in their order ─► take(): each is signed once ─► add() ─► largest(): paid first
 //! ```
 //!
-//! So many small ones hold up nobody: neither the signatures of those behind them, nor their payment.
+//! This way, many small redemptions delay neither the signing nor the payment of later ones.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,26 +14,27 @@ use tokio::time::Instant;
 
 use crate::ethereum::range_set::RangeSet;
 
-/// Those that are known by amount. If there are more, the smallest are looked for again later.
+/// Maximum number of redemptions tracked by amount. Beyond that, the smallest are dropped and rescanned later.
 const KNOWN_MAX: usize = 10_000;
-/// How often all are taken again. The contract may have forgotten a payment with its block, and the channel a signature.
+/// Interval between full rescans. The contract may have lost a payment in a reorganisation, and the channel a
+/// signature.
 const RESCAN_INTERVAL: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// The first one that was not taken.
+    /// The first redemption that has not been taken yet.
     next: u64,
-    /// Those that were paid when it was asked last.
+    /// The paid redemptions as of the last call.
     released: RangeSet,
-    /// Amount and number; of equal amounts the oldest one is last.
+    /// Amount and number. Among equal amounts, the oldest sorts last.
     known: BTreeSet<(u64, Reverse<u64>)>,
     has_dropped: bool,
-    /// When all are taken again.
+    /// Time of the next full rescan.
     again_at: Option<Instant>,
 }
 
 impl Backlog {
-    /// The next redemptions to be signed, of those below `end`.
+    /// Returns the next redemptions to sign, with numbers below `end`.
     pub(super) fn take(&mut self, released: &RangeSet, end: u64, max: usize) -> Vec<u64> {
         if self.released != *released {
             self.known.retain(|(_, Reverse(number))| !released.has(*number));
@@ -51,7 +52,7 @@ impl Backlog {
         taken
     }
 
-    /// Has all taken again from time to time.
+    /// Starts a full rescan if one is due.
     pub(super) fn look_again(&mut self, now: Instant) {
         if *self.again_at.get_or_insert(now + RESCAN_INTERVAL) <= now {
             self.again_at = Some(now + RESCAN_INTERVAL);
@@ -59,7 +60,7 @@ impl Backlog {
         }
     }
 
-    /// Has all taken again.
+    /// Starts a full rescan.
     pub(super) fn restart(&mut self) {
         (self.next, self.has_dropped) = (0, false);
     }
@@ -72,12 +73,12 @@ impl Backlog {
         }
     }
 
-    /// The contract says that it is done with, before the blocks do.
+    /// Removes a redemption that the contract reports as paid before the final blocks show it.
     pub(super) fn remove(&mut self, number: u64) {
         self.known.retain(|(_, Reverse(known))| *known != number);
     }
 
-    /// Numbers in the order in which they are paid, without the first `skipped`.
+    /// Returns redemption numbers in payment order, omitting the first `skipped`.
     pub(super) fn largest(&self, skipped: usize, max: usize) -> Vec<u64> {
         let numbers = self.known.iter().rev().map(|(_, Reverse(number))| *number);
         numbers.skip(skipped).take(max).collect()
@@ -88,7 +89,7 @@ impl Backlog {
 mod tests {
     use super::*;
 
-    /// Takes all, where each has the amount that `amount` says.
+    /// Takes all redemptions, with the amounts given by `amount`.
     fn fill(backlog: &mut Backlog, released: &RangeSet, end: u64, amount: fn(u64) -> u64) -> Vec<u64> {
         let mut taken = Vec::new();
         loop {
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redemption_behind_many_small_ones_is_signed_and_paid_first() {
+    fn large_redemption_after_many_small_is_paid_first() {
         let (mut backlog, released) = (Backlog::default(), RangeSet::default());
         let amount = |number| if number == 50_000 { 9 } else { 1 };
         let taken = fill(&mut backlog, &released, 50_001, amount);
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn small_ones_that_were_dropped_come_once_others_are_paid() {
+    fn dropped_small_redemptions_return_after_others_are_paid() {
         let (mut backlog, mut released) = (Backlog::default(), RangeSet::default());
         let (mut paid, end) = (0, 25_000);
         while paid < end {
@@ -132,9 +133,9 @@ mod tests {
         assert_eq!(released.ranges().collect::<Vec<_>>(), [(0, end)]);
     }
 
-    /// Its payment was in a block that the chain has dropped before it was final.
+    /// Its payment was in a block that the chain dropped before it was final.
     #[test]
-    fn a_redemption_that_was_only_said_to_be_paid_comes_again() {
+    fn unconfirmed_payment_is_retried_after_rescan() {
         let (mut backlog, released, now) = (Backlog::default(), RangeSet::default(), Instant::now());
         backlog.look_again(now);
         fill(&mut backlog, &released, 3, |_| 1);
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payment_that_a_reorganisation_has_undone_is_signed_again() {
+    fn reorganised_payment_is_signed_again() {
         let mut backlog = Backlog::default();
         let mut released = RangeSet::of([(0, 5)]);
         assert_eq!(backlog.take(&released, 7, 256), [5, 6]);

@@ -6,7 +6,7 @@ use alloy_primitives::Bytes;
 use services::modules::resolution::release::{Address, Digest, signer};
 use services::wire::resolution::Signatures;
 
-/// The signatures in the contract's order, if they have two thirds of the power by its list of voters.
+/// Returns the signatures in the contract's order, if they represent two thirds of the power in its voter list.
 pub(super) fn complete(
     digest: &Digest,
     signatures: &Signatures,
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn two_thirds_of_those_whom_the_contract_knows_are_enough() {
+    fn two_thirds_of_the_contracts_voters_suffice() {
         let is_complete = |by: &[u8]| complete(&DIGEST, &signatures(by, DIGEST), &voters(4)).is_some();
         assert!(!is_complete(&[1, 2]));
         assert!(!is_complete(&[1, 2, 5, 6]), "strangers");
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn they_stand_in_the_order_of_their_addresses() {
+    fn signatures_are_sorted_by_address() {
         let complete = complete(&DIGEST, &signatures(&[1, 2, 3, 4, 5], DIGEST), &voters(4)).unwrap();
         let signers: Vec<_> = complete
             .iter()

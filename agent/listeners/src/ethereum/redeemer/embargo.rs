@@ -1,7 +1,8 @@
 //! Measures the voter delay by this agent's own clock.
 //!
-//! The channel counts the delay in beats, and administrators who name the tickers can make beats pass quickly. So if a change takes
-//! effect too early, this voter signs neither the new list nor redemptions until the delay has really passed.
+//! The channel counts the delay in beats, and the administrators who choose the tickers can speed up the beats. If a
+//! change takes effect too early, this voter therefore signs neither the new list nor redemptions until the delay has
+//! elapsed in real time.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub(super) struct Embargo {
 }
 
 impl Embargo {
-    /// Whether this voter may sign now. To be called whenever the state has changed.
+    /// Returns whether this voter may sign now. Call it whenever the state has changed.
     pub(super) fn allows_signing(&mut self, state: &StateTx<'_>) -> bool {
         let interval = Duration::from_millis(setup::current(state).interval_ms);
         self.update(
@@ -32,8 +33,9 @@ impl Embargo {
         if let Some((end, earliest)) = self.pending {
             if beat >= end && now < earliest {
                 tracing::error!(
-                    "the voter delay has ended {:?} early, so the channel's clock is too fast; this voter signs nothing for the \
-                     contract until then. If you distrust the new voters, remove ReleaseKeys before you restart the agent",
+                    "the voter delay ended {:?} early, so the channel's clock is too fast; this voter signs \
+                     nothing for the contract until the full delay has elapsed. If you distrust the new \
+                     voters, remove ReleaseKeys before you restart the agent",
                     earliest - now
                 );
                 self.until = self.until.max(Some(earliest));
@@ -57,7 +59,8 @@ impl Embargo {
 mod tests {
     use super::*;
 
-    /// Whether signing is allowed at each step of seconds, beat, and end of the pending change.
+    /// Returns whether signing is allowed at each step. A step is the elapsed seconds, the beat, and the end of the
+    /// pending change.
     fn allowed<const N: usize>(steps: [(u64, u64, Option<u64>); N]) -> [bool; N] {
         let (mut embargo, start) = (Embargo::default(), Instant::now());
         steps.map(|(seconds, beat, pending)| {

@@ -1,4 +1,4 @@
-//! Signatures for lists of voters: the voters of each list sign the next one.
+//! Signatures for voter lists: the voters of each list sign the next one.
 
 use std::time::Duration;
 
@@ -16,10 +16,11 @@ use super::failed;
 use crate::ethereum::deposits::Escrow;
 use crate::ethereum::key::Key;
 
-/// After a rejected signature.
+/// Delay after a rejected signature.
 const PAUSE: Duration = Duration::from_mins(1);
 
-/// Signs each new list for the contract of an asset, with the key in the list before it. Runs while the replica does.
+/// Signs each new voter list for an asset's contract, using this voter's key from the previous list. Runs until the
+/// replica stops.
 pub(crate) async fn sign_all(service: &Service, escrow: &Escrow, keys: &[Key]) -> Result<(), ListenError> {
     let (mut position, mut embargo) = (service.replica.position(), Embargo::default());
     loop {
@@ -42,7 +43,7 @@ pub(crate) async fn sign_all(service: &Service, escrow: &Escrow, keys: &[Key]) -
     }
 }
 
-/// Lists that this organisation has not signed, with its signatures.
+/// Returns the lists that this organisation still has to sign, each with its signature.
 fn missing(service: &Service, escrow: &Escrow, keys: &[Key]) -> Result<Vec<(u64, Vec<u8>)>, ListenError> {
     let Escrow { asset, contract } = escrow;
     let found = service.replica.read(|state| {
@@ -84,7 +85,7 @@ async fn submit(
     let code = code.map_err(failed)?;
     let is_taken = matches!(code, Code::Ok | Code::Same);
     if !is_taken {
-        tracing::warn!("the channel does not take the signature for list {number} of the voters: {code}");
+        tracing::warn!("the channel rejected the signature for voter list {number}: {code}");
     }
     Ok(is_taken)
 }

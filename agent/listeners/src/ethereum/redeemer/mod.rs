@@ -1,18 +1,18 @@
-//! Redemptions: the contract pays out what accounts redeem on the channel.
+//! Redemptions: the contract pays out the amounts that accounts redeem on the channel.
 //!
 //! ```text
 //! Redeemed ─► this voter's signature ─► channel ─► those of all voters ─► contract, by whoever's turn it is
 //!    all, in their order                                           the largest first
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`lists`] | signatures for lists of voters, also of organisations that vote no more |
-//! | `backlog` | which ones are signed next, and paid first |
+//! | [`lists`] | signatures for voter lists, including those of former voters |
+//! | `backlog` | the order in which redemptions are signed and paid |
 //! | `complete` | whether the contract would accept a set of signatures |
-//! | `embargo` | no signatures while a change of voters has come too early |
-//! | `schedule` | who takes it there |
-//! | `payer`, `fees`, `transaction` | how |
+//! | `embargo` | suspends signing if a change of voters took effect too early |
+//! | `schedule` | which agent submits a call to the contract |
+//! | `payer`, `fees`, `transaction` | building and sending the transactions |
 
 mod backlog;
 mod complete;
@@ -54,11 +54,11 @@ use schedule::{Job, Schedule};
 
 pub(crate) use payer::Payer;
 
-/// Redemptions that are looked at together.
+/// Number of redemptions processed per batch.
 const TOGETHER: usize = 256;
-/// Signatures submitted at a time.
+/// Number of signatures submitted concurrently.
 const SUBMITTED_MAX: usize = 64;
-/// Interval between checks. New redemptions meanwhile are signed together.
+/// Interval between checks. Redemptions that arrive in between are signed together.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An unpaid redemption.
@@ -72,11 +72,11 @@ struct UnpaidRedemption {
 
 struct Contract {
     voters: Vec<(Address, u64)>,
-    /// Number of its list of voters.
+    /// Number of the contract's voter list.
     number: u64,
 }
 
-/// A job at the contract, with the data of the call.
+/// A contract job, with its call data.
 type Call = (Job, Vec<u8>);
 
 /// Signs releases for this agent's organisation, and submits complete ones to the contract.
@@ -89,15 +89,15 @@ pub(crate) struct Redeemer {
     schedule: Schedule,
     interval: Duration,
     backlog: Backlog,
-    /// How many of the largest redemptions are passed over, since none of them can be paid now.
+    /// Number of the largest redemptions to skip, because none of them can be paid now.
     skipped: usize,
-    /// The key with which all were signed that the backlog has given.
+    /// The key that signed all redemptions taken from the backlog so far.
     signed_by: Option<Address>,
     has_warned: bool,
 }
 
 impl Redeemer {
-    /// `turn`: how long each agent has for a job before the next one takes over.
+    /// `turn` is how long each agent has for a job before the next agent takes over.
     pub(crate) fn new(
         service: Service,
         escrow: Escrow,
@@ -120,13 +120,13 @@ impl Redeemer {
         }
     }
 
-    /// Runs while the replica does.
+    /// Runs until the replica stops.
     pub(crate) async fn run(mut self, mut seen: watch::Receiver<ContractState>) -> Result<(), ListenError> {
         let mut position = self.service.replica.position();
         let (mut next_payment, mut embargo) = (Instant::now(), Embargo::default());
         loop {
             let now = seen.borrow_and_update().clone();
-            // If the replica differs from those of others, nothing may be signed.
+            // Sign nothing if the replica differs from those of other agents.
             let is_sure = position.borrow_and_update().difference.is_none();
             let mut has_more = false;
             let may_sign = self.service.replica.read(|state| embargo.allows_signing(state));
@@ -137,7 +137,7 @@ impl Redeemer {
                 if self.payer.is_some() && next_payment <= Instant::now() {
                     if let Err(trouble) = self.pay(&now.released).await {
                         tracing::warn!(
-                            "nothing is taken to the contract of {}: {trouble}",
+                            "cannot submit calls to the contract of {}: {trouble}",
                             self.escrow.asset
                         );
                     }
@@ -179,7 +179,7 @@ impl Redeemer {
         })
     }
 
-    /// This organisation's current key, if it is here.
+    /// Returns this organisation's current release key, if this agent has it.
     fn own_key(&self) -> Result<Option<Key>, StoreError> {
         let voters = self.service.replica.read(resolution::voters)?;
         let known = voters.get(&self.service.organisation);
@@ -245,7 +245,7 @@ impl Redeemer {
         match code.map_err(failed)? {
             Code::Ok | Code::Same => {}
             code => tracing::warn!(
-                "the channel does not take the signature for redemption {number} of {asset}: {code}"
+                "the channel rejected the signature for redemption {number} of {asset}: {code}"
             ),
         }
         Ok(())
@@ -255,8 +255,9 @@ impl Redeemer {
         if is_needed && !self.has_warned {
             self.has_warned = true;
             tracing::warn!(
-                "redemptions of {} wait for a signature of {}, but none of its ReleaseKeys is the one that the channel \
-                 knows; next: name the file of that key, or have the voters take up another one",
+                "redemptions of {} need a signature from {}, but none of its ReleaseKeys matches the key \
+                 registered on the channel; next: add that key's file, or have the voters register another \
+                 key",
                 self.escrow.asset,
                 self.service.organisation
             );
@@ -290,12 +291,12 @@ impl Redeemer {
         }
         if sent > 0 {
             let asset = &self.escrow.asset;
-            tracing::info!("{sent} calls are on their way to the contract of {asset}");
+            tracing::info!("sent {sent} calls to the contract of {asset}");
         }
         Ok(())
     }
 
-    /// Complete calls whose turn has come. They are marked as tried.
+    /// Returns the fully signed calls for which it is this agent's turn, and marks them as tried.
     fn due(&mut self, released: &RangeSet, contract: &Contract) -> Result<Vec<Call>, StoreError> {
         // A new list changes which signatures are valid, so it is sent alone.
         let calls: Vec<Call> = if let Some(call) = self.new_voters(contract) {
@@ -322,7 +323,7 @@ impl Redeemer {
                 due.push((job, data));
             }
         }
-        // Smaller ones get their turn while the largest wait.
+        // Smaller redemptions get their turn while the largest are waiting.
         let is_last = self.backlog.largest(self.skipped + TOGETHER, 1).is_empty();
         self.skipped = if due.is_empty() && !is_last {
             self.skipped + TOGETHER
@@ -332,7 +333,7 @@ impl Redeemer {
         Ok(due)
     }
 
-    /// The newest list of voters with enough signatures.
+    /// Returns the call for the latest voter list that has enough signatures.
     fn new_voters(&self, contract: &Contract) -> Option<Call> {
         let Escrow {
             asset,
@@ -362,12 +363,15 @@ impl Redeemer {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "as `map_err` hands it over")]
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "`map_err` passes the error by value"
+)]
 fn failed(error: StoreError) -> ListenError {
     ListenError::Failed(error.to_string())
 }
 
-/// None if there are not enough signatures by the contract's list of voters.
+/// Returns `None` if too few of the contract's voters have signed.
 fn release_call(open: &UnpaidRedemption, contract: &Contract) -> Option<Call> {
     let signatures = complete(&open.digest, &open.signatures, &contract.voters)?;
     let call = abi::releaseCall {
@@ -391,7 +395,8 @@ async fn contract(providers: &Providers) -> Result<Contract, ProviderError> {
     })
 }
 
-/// Whether the contract is done with a redemption, as far as providers agree: not all have the newest block at the same time.
+/// Returns whether the providers agree that the contract has completed a redemption. They do not all see the latest
+/// block at the same time.
 async fn is_released(providers: &Providers, number: u64) -> bool {
     let call = abi::isReleasedCall {
         number: U256::from(number),

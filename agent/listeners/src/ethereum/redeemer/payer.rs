@@ -19,50 +19,50 @@ use crate::ethereum::key::Key;
 use crate::ethereum::providers::Providers;
 use crate::ethereum::rpc::ProviderError;
 
-/// Most pending transactions.
+/// Maximum number of pending transactions.
 pub(super) const TOGETHER_MAX: usize = 32;
-/// Most gas that Ethereum allows a transaction (EIP-7825).
+/// Ethereum's gas limit per transaction (EIP-7825).
 const GAS_MAX: u64 = 1 << 24;
-/// Key of [`PendingTransactions`] among the values of the listener.
+/// Key of [`PendingTransactions`] in the listener's store.
 const SENT: &[u8] = b"payer";
-/// What nodes say of a transaction that they have.
+/// Error texts with which nodes report a transaction that they already have.
 const KNOWN: [&str; 3] = ["already known", "already imported", "known transaction"];
-/// What nodes say if a pending transaction with this nonce pays too much to be replaced.
+/// Error text with which nodes reject a replacement whose fee is too low.
 const UNDERPRICED: &str = "underpriced";
 
-/// Time limit of a transaction, in turns.
+/// Timeout for a transaction, in turns.
 const TURNS_IN_BLOCK: u32 = 3;
 
 /// The account that pays for gas.
 pub(crate) struct Payer {
     key: Key,
     store: Arc<dyn EventStore>,
-    /// Time limit of a transaction.
+    /// Timeout for a transaction.
     wait_max: Duration,
-    /// In wei per gas.
+    /// Maximum fee, in wei per gas.
     fee_max: u64,
     sent: Option<PendingTransactions>,
     /// When pending transactions may be replaced.
     replaces_from: Instant,
-    /// Which provider is asked first.
+    /// Index of the provider to try first.
     turn: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Sent,
-    /// The contract would revert: another agent has done it, or something is missing.
+    /// The contract would revert: another agent has already made the call, or a precondition is not met.
     Refused,
 }
 
-/// Why calls are not sent.
+/// An error that prevents sending calls.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PayError {
     #[error("provider {0}")]
     Provider(#[from] ProviderError),
     #[error(
-        "pending transactions pay {0} wei per gas, and MaxFeePerGas allows no more; next: wait until the price of gas has fallen, \
-         or raise it"
+        "pending transactions pay {0} wei per gas, and MaxFeePerGas allows no more; next: wait for the gas \
+         price to fall, or raise MaxFeePerGas"
     )]
     TooExpensive(u64),
     #[error(transparent)]
@@ -72,7 +72,8 @@ pub(super) enum PayError {
 }
 
 impl Payer {
-    /// Goes on from what it has sent before. `turn`: how long each agent has for a job before the next one takes over.
+    /// Resumes from the stored record of sent transactions. `turn` is how long each agent has for a job before the next
+    /// agent takes over.
     pub(crate) async fn open(
         key: Key,
         store: Arc<dyn EventStore>,
@@ -93,7 +94,7 @@ impl Payer {
         })
     }
 
-    /// Whether no transaction is pending, or one has exceeded the time limit.
+    /// Returns whether no transaction is pending, or the pending ones have timed out.
     pub(super) async fn is_free(&mut self, providers: &Providers) -> Result<bool, ProviderError> {
         self.turn += 1;
         let Some(sent) = &self.sent else {
@@ -153,7 +154,7 @@ impl Payer {
         sent: PendingTransactions,
     ) -> Result<(), PayError> {
         let (before, fees) = (self.sent.clone(), sent.fees());
-        // Written first, so that no fee is forgotten.
+        // Persist first, so that a crash cannot lose the fee that was offered.
         self.keep(Some(sent)).await?;
         self.replaces_from = Instant::now() + self.wait_max;
         let params = json!([Bytes::from(signed)]);
@@ -164,7 +165,7 @@ impl Payer {
                 if fees.is_highest(self.fee_max) {
                     return Err(PayError::TooExpensive(fees.total));
                 }
-                // The next one pays more.
+                // The next attempt pays more.
                 self.replaces_from = Instant::now();
                 Err(ProviderError::Refused(why).into())
             }
@@ -188,13 +189,14 @@ impl Payer {
         Ok(())
     }
 
-    /// The sender's confirmed nonce. With a wrong one transactions would stay pending, and the fee would rise each time.
+    /// Returns the sender's confirmed nonce. With a wrong nonce, transactions would stay pending and the fee would keep
+    /// rising.
     async fn mined(&self, providers: &Providers) -> Result<u64, ProviderError> {
         let params = json!([self.key.address(), "latest"]);
         providers.agreed_number("eth_getTransactionCount", params).await
     }
 
-    /// Higher ones than those of transactions that may be pending, from the nonce `first` on.
+    /// Returns fees that exceed those of any pending transactions from nonce `first` onwards.
     async fn fees(
         &self,
         providers: &Providers,
@@ -214,22 +216,22 @@ impl Payer {
         }
         let raised = today.replacing(sent.fees(), self.fee_max).up_to(self.fee_max);
         tracing::warn!(
-            "transactions of {} are in no block yet, and are replaced by others that pay up to {} wei per gas",
+            "transactions from {} are still pending; replacing them with a fee of up to {} wei per gas",
             self.key.address(),
             raised.total
         );
         Ok(raised)
     }
 
-    /// Estimates the gas. None if the contract would revert.
+    /// Estimates the gas. Returns `None` if the contract would revert.
     async fn estimate(&self, providers: &Providers, data: &[u8]) -> Result<Option<u64>, ProviderError> {
         let data = Bytes::copy_from_slice(data);
         let call = json!([{"from": self.key.address(), "to": providers.contract, "data": data}]);
         match providers.agreed_number("eth_estimateGas", call).await {
-            // A margin, since the state may change before it is executed.
+            // Add a margin, since the state may change before the call is executed.
             Ok(gas) => Ok(Some(gas.saturating_add(gas / 4).min(GAS_MAX))),
             Err(ProviderError::Refused(why)) => {
-                tracing::debug!("the contract refuses a call: {why}");
+                tracing::debug!("the contract would revert a call: {why}");
                 Ok(None)
             }
             Err(trouble) => Err(trouble),
@@ -255,12 +257,12 @@ mod tests {
     use crate::testing::Disk;
 
     const GWEI: u64 = 1_000_000_000;
-    /// A node that takes a transaction in place of another one only if that pays a tenth more.
+    /// A node that accepts a replacement transaction only if it pays a tenth more.
     struct Pool {
         price: u64,
-        /// Of the next transaction that comes into a block.
+        /// Nonce of the next transaction to be mined.
         nonce: u64,
-        /// What pending transactions pay, by nonce.
+        /// Fees of pending transactions, by nonce.
         pending: BTreeMap<u64, Fees>,
     }
 
@@ -334,7 +336,7 @@ mod tests {
         (pool, providers(vec![provider]))
     }
 
-    /// One that replaces transactions at once.
+    /// Returns a payer that replaces transactions immediately.
     async fn payer(disk: &Arc<Disk>) -> Payer {
         let disk: Arc<dyn EventStore> = Arc::<Disk>::clone(disk);
         let opened = Payer::open(Key::of(1), disk, Duration::ZERO, 200 * GWEI);
@@ -342,7 +344,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn after_a_restart_a_pending_transaction_is_replaced_although_gas_has_become_cheaper() {
+    async fn restart_replaces_pending_transaction_despite_cheaper_gas() {
         let disk = Arc::<Disk>::default();
         let (pool, providers) = node(20 * GWEI).await;
         payer(&disk).await.send(&providers, &[vec![1]]).await.unwrap();
@@ -354,9 +356,9 @@ mod tests {
         assert_eq!(pool.lock().pending[&5].total, 50 * GWEI);
     }
 
-    /// Transactions with a nonce that is far ahead stay pending, and those after them would pay more and more.
+    /// Transactions with a nonce far in the future stay pending, and their replacements would pay ever higher fees.
     #[tokio::test]
-    async fn no_provider_alone_says_which_nonce_is_next() {
+    async fn single_provider_cannot_set_the_next_nonce() {
         let (good, liar) = (pool(GWEI, 5), pool(GWEI, 1 << 40));
         let all = vec![
             provider(&liar).await,
@@ -376,7 +378,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fee_does_not_rise_for_transactions_that_pools_have_dropped() {
+    async fn fee_does_not_rise_for_dropped_transactions() {
         let (pool, providers) = node(20 * GWEI).await;
         let mut payer = payer(&Arc::default()).await;
         payer
@@ -395,7 +397,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_fee_rises_on_one_that_nobody_remembers_and_ends_at_the_highest() {
+    async fn fee_rises_to_maximum_for_unrecorded_pending_transaction() {
         let unknown = Fees {
             tip: 40 * GWEI,
             total: 40 * GWEI,

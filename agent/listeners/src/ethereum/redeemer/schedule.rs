@@ -1,6 +1,6 @@
-//! Turns of several agents, so that only one pays for a call.
+//! Agents take turns, so that only one pays for a call.
 //!
-//! The number of a job determines the order of the voters. Each one waits for the one before, and does the job if it is
+//! A job's number determines the order of the voters. Each voter waits for its predecessor, then does the job if it is
 //! still open. The contract accepts each job only once.
 
 use std::collections::BTreeMap;
@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A job at the contract.
+/// A call to submit to the contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Job {
-    /// Submit the list of voters with this number.
+    /// Submit the voter list with this number.
     Voters(u64),
     Release(u64),
 }
@@ -39,7 +39,7 @@ impl Schedule {
         }
     }
 
-    /// Whether it is this agent's turn. `place`: its index among the voters, if it is one.
+    /// Returns whether it is this agent's turn. `place` is its index among the voters, if it is a voter.
     pub(super) fn has_come(&mut self, job: Job, place: Option<usize>, voters: usize, now: Instant) -> bool {
         let length = self.length;
         let due = self.due.entry(job).or_insert_with(|| {
@@ -49,7 +49,7 @@ impl Schedule {
         *due <= now
     }
 
-    /// Schedules another try, in case the job stays open.
+    /// Schedules a retry, in case the job stays open.
     pub(super) fn tried(&mut self, job: Job, now: Instant) {
         self.due.insert(job, now + self.length);
     }
@@ -73,7 +73,7 @@ mod tests {
     const LENGTH: Duration = Duration::from_mins(1);
 
     #[test]
-    fn each_job_has_another_first_one_and_the_others_wait() {
+    fn first_voter_rotates_per_job_and_others_wait() {
         assert_eq!([0, 1, 2, 3].map(|place| before(4, place, 4)), [0, 1, 2, 3]);
         assert_eq!([0, 1, 2, 3].map(|place| before(7, place, 4)), [1, 2, 3, 0]);
         let (mut schedule, now) = (Schedule::new(LENGTH), Instant::now());
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_tried_rests_and_what_is_done_is_forgotten() {
+    fn tried_job_backs_off_and_finished_job_is_dropped() {
         let (mut schedule, now) = (Schedule::new(LENGTH), Instant::now());
         let job = Job::Voters(4);
         assert!(schedule.has_come(job, Some(0), 4, now));

@@ -65,9 +65,9 @@ fn hash(fields: &[&dyn Encodable]) -> B256 {
 mod tests {
     use super::*;
 
-    /// Made by another library with the same key.
+    /// The expected values were produced by another library with the same key.
     #[test]
-    fn others_sign_the_same_in_the_same_way() {
+    fn signed_transaction_matches_independent_implementation() {
         let small = Transaction {
             chain_id: 31_337,
             nonce: 0,
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_no_zeros_before_them() {
+    fn leading_zeros_are_removed() {
         assert_eq!(number(&[0, 0, 1, 0]), [1, 0]);
         assert!(number(&[0]).is_empty());
     }

@@ -1,4 +1,4 @@
-//! JSON-RPC over HTTP, with a limit on the size of answers.
+//! JSON-RPC over HTTP, with a limit on the response size.
 
 use std::error::Error;
 use std::task::{Context, Poll};
@@ -28,15 +28,15 @@ impl Http {
     pub(super) fn new(url: Url) -> Result<Self, String> {
         let client = Client::builder()
             .connect_timeout(CONNECT_TIME_MAX)
-            // Only the configured server may answer.
+            // Only the configured server may respond.
             .redirect(Policy::none());
-        // Plain text needs no authorities, of which a small image may have none.
+        // Plain HTTP needs no CA certificates, which a minimal image may lack.
         let client = if url.scheme() == "http" {
             client.tls_certs_only([])
         } else {
             client
         };
-        // A proxy cannot reach this machine.
+        // A proxy cannot reach this machine's loopback addresses.
         let client = if is_local(&url) { client.no_proxy() } else { client };
         let client = client.build().map_err(|error| cause(&error))?;
         Ok(Self { client, url })
@@ -55,7 +55,7 @@ impl Http {
         let mut answer = Vec::new();
         while let Some(part) = response.chunk().await.map_err(|error| failed(&error))? {
             if answer.len() + part.len() > ANSWER_BYTES_MAX {
-                let text = format!("an answer above {} MB", ANSWER_BYTES_MAX >> 20);
+                let text = format!("the response exceeds {} MB", ANSWER_BYTES_MAX >> 20);
                 return Err(TransportErrorKind::custom_str(&text));
             }
             answer.extend_from_slice(&part);
@@ -74,7 +74,7 @@ impl Http {
     }
 }
 
-/// Reads `Retry-After` in seconds. Providers do not use the form with a date.
+/// Reads `Retry-After` as seconds. Providers do not use the date form.
 fn retry_after(response: &Response) -> Option<Duration> {
     let header = response.headers().get(RETRY_AFTER)?.to_str().ok()?;
     header.trim().parse::<u64>().ok().map(Duration::from_secs)
@@ -89,7 +89,7 @@ fn is_local(url: &Url) -> bool {
     listen.is_loopback()
 }
 
-/// The innermost source of an error. The outer texts contain the whole URL, which may be secret.
+/// Returns the innermost source of an error. The outer messages contain the full URL, which may be secret.
 pub(super) fn cause(error: &(dyn Error + 'static)) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
@@ -102,7 +102,7 @@ fn failed(error: &reqwest::Error) -> TransportError {
     // An error without a source would contain the URL.
     let text = match error.source() {
         Some(source) => cause(source),
-        None => "the connection has failed".to_owned(),
+        None => "the connection failed".to_owned(),
     };
     TransportErrorKind::custom_str(&text)
 }

@@ -1,11 +1,11 @@
-//! JSON-RPC client of a provider: an own Ethereum node or a public one.
+//! JSON-RPC client for a provider: a self-hosted or public Ethereum node.
 //!
 //! ```text
 //! Provider::call ──┬── http(s) ─► Http: bounded answers
 //!                  └── ws(s) ──► Websocket: one connection, opened again when it is lost or silent
 //! ```
 //!
-//! After a rate limit it pauses as long as the provider asks for, at most five minutes.
+//! After a rate limit, the client backs off for as long as the provider requests, up to five minutes.
 
 mod http;
 #[cfg(test)]
@@ -28,13 +28,13 @@ use tokio::time::{Instant, sleep, timeout};
 use http::{Http, TOO_MANY_REQUESTS, cause};
 use websocket::Websocket;
 
-/// Largest answer: the logs of some ten thousand deposits.
+/// Maximum response size, enough for the logs of some ten thousand deposits.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Timeout of a call, including a new connection.
 const CALL_TIME_MAX: Duration = Duration::from_secs(20);
-/// Shortest pause after a rate limit.
+/// Minimum backoff after a rate limit.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// Longest quoted error text of a provider.
+/// Maximum length of a provider's error text when it is quoted.
 const WORDS_MAX: usize = 160;
 /// Statuses with which providers refuse a request that is too large for them.
 const REFUSALS: [u16; 2] = [400, 413];
@@ -43,25 +43,25 @@ const LIMIT_EXCEEDED: i64 = -32005;
 /// Error code for blocks of which a node has kept only the headers (EIP-4444).
 const HISTORY_PRUNED: i64 = 4444;
 
-/// Why a query to a provider has failed.
+/// An error from a query to a provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProviderError {
-    /// Unreachable, or no answer in time.
+    /// The provider is unreachable or timed out.
     Silent(String),
-    /// Rate limited for this time.
+    /// The provider is rate limited for this duration.
     Busy(Duration),
-    /// It has answered with an error; the query may be too large.
+    /// The provider returned an error; the query may be too large.
     Refused(String),
-    /// It lacks a block, or its chain has changed during the query.
+    /// The provider lacks a block, or its chain changed during the query.
     Behind,
-    /// It has deleted what happened in old blocks.
+    /// The provider has pruned the history of old blocks.
     Pruned,
-    /// Its answer is invalid, or of another chain.
+    /// The response is invalid, or is for another chain.
     Wrong(String),
 }
 
 impl ProviderError {
-    /// Whether there was no answer to the query.
+    /// Returns whether the query got no response.
     pub(crate) fn is_silence(&self) -> bool {
         matches!(self, Self::Silent(_) | Self::Busy(_))
     }
@@ -70,12 +70,12 @@ impl ProviderError {
 impl fmt::Display for ProviderError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Silent(why) => write!(f, "does not answer: {why}"),
-            Self::Busy(rest) => write!(f, "allows no requests for {:.0}s", rest.as_secs_f64().ceil()),
+            Self::Silent(why) => write!(f, "does not respond: {why}"),
+            Self::Busy(rest) => write!(f, "is rate limited for {:.0}s", rest.as_secs_f64().ceil()),
             Self::Refused(why) => write!(f, "refuses: {why}"),
             Self::Behind => f.write_str("lacks blocks that others have"),
-            Self::Pruned => f.write_str("has deleted what happened in old blocks"),
-            Self::Wrong(why) => write!(f, "is of no use: {why}"),
+            Self::Pruned => f.write_str("has pruned the history of old blocks"),
+            Self::Wrong(why) => write!(f, "is unusable: {why}"),
         }
     }
 }
@@ -84,20 +84,20 @@ impl std::error::Error for ProviderError {}
 
 /// An Ethereum node with a JSON-RPC interface.
 pub struct Provider {
-    /// Scheme, host and port. The rest of its URL may be secret.
+    /// Scheme, host and port. The rest of the URL may be secret.
     name: String,
     url: Url,
     client: Mutex<Option<RpcClient>>,
-    /// Rate limited until then.
+    /// End of the current rate limit backoff.
     rests_until: parking_lot::Mutex<Option<Instant>>,
-    /// For how many blocks it may be asked at a time.
+    /// Maximum number of blocks per request to this provider.
     pub(crate) span: AtomicU64,
-    /// It has shown that the contract is the right one.
+    /// Whether this provider has confirmed that the contract belongs to the channel.
     pub(crate) knows_contract: AtomicBool,
 }
 
-/// Makes the next call open a new connection unless this one is answered, also if the call is cancelled: the connection
-/// may be dead.
+/// Forces a reconnect on the next call unless this call gets a response, even if it is cancelled, because the
+/// connection may be dead.
 struct ReconnectGuard<'a> {
     client: &'a Mutex<Option<RpcClient>>,
     is_answered: bool,
@@ -105,7 +105,7 @@ struct ReconnectGuard<'a> {
 
 impl Drop for ReconnectGuard<'_> {
     fn drop(&mut self) {
-        // If it is locked, another call is opening a new connection.
+        // If the lock is held, another call is already opening a new connection.
         if !self.is_answered
             && let Ok(mut client) = self.client.try_lock()
         {
@@ -115,7 +115,7 @@ impl Drop for ReconnectGuard<'_> {
 }
 
 impl Provider {
-    /// None if the URL is not valid for a provider.
+    /// Creates a provider. Returns `None` if the URL is invalid or has an unsupported scheme.
     pub fn new(url: &str) -> Option<Self> {
         let url: Url = url.parse().ok()?;
         if !["http", "https", "ws", "wss"].contains(&url.scheme()) {
@@ -146,7 +146,7 @@ impl Provider {
         if let Some(rest) = self.rest() {
             return Err(ProviderError::Busy(rest));
         }
-        let late = |_| ProviderError::Silent(format!("nothing has come within {CALL_TIME_MAX:?}"));
+        let late = |_| ProviderError::Silent(format!("timed out after {CALL_TIME_MAX:?}"));
         let answer = timeout(CALL_TIME_MAX, self.ask(method, params)).await;
         let trouble = match answer.map_err(late)? {
             Ok(answer) => return Ok(answer),
@@ -158,8 +158,8 @@ impl Provider {
         Err(trouble)
     }
 
-    /// Like [`call`](Self::call), but waits after a rate limit. For queries with many calls, which would otherwise all
-    /// be repeated.
+    /// Like [`call`](Self::call), but waits out a rate limit. Used for queries with many calls, which would otherwise
+    /// all be repeated.
     pub(crate) async fn insist<R: RpcRecv>(
         &self,
         method: &'static str,
@@ -174,7 +174,7 @@ impl Provider {
         }
     }
 
-    /// The rest of its pause.
+    /// Returns the remaining backoff.
     fn rest(&self) -> Option<Duration> {
         let until = (*self.rests_until.lock())?;
         let rest = until.checked_duration_since(Instant::now());
@@ -224,14 +224,14 @@ fn read(error: &TransportError) -> ProviderError {
                 ProviderError::Refused(format!("HTTP status {status}"))
             }
             Some(status) => ProviderError::Silent(format!("HTTP status {status}")),
-            None if kind.is_backend_gone() => ProviderError::Silent("the connection is lost".to_owned()),
+            None if kind.is_backend_gone() => ProviderError::Silent("the connection was lost".to_owned()),
             None => ProviderError::Silent(words(&cause(kind))),
         },
-        _ => ProviderError::Wrong("its answer is not what was asked for".to_owned()),
+        _ => ProviderError::Wrong("its response does not match the request".to_owned()),
     }
 }
 
-/// The pause after a rate limit, at most five minutes.
+/// Returns the backoff after a rate limit, at most five minutes.
 fn rest_after(error: &TransportError) -> Option<Duration> {
     let is_asked_too_often = match error {
         RpcError::ErrorResp(payload) => {
@@ -247,14 +247,14 @@ fn rest_after(error: &TransportError) -> Option<Duration> {
     is_asked_too_often.then(|| wanted.unwrap_or_default().max(BACKOFF_MIN))
 }
 
-/// Whether the text of an error is about too many requests, and not about one that is too large.
+/// Returns whether an error text is about too many requests, as opposed to a request that is too large.
 fn is_about_rate(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     let mut words = text.split(|letter: char| !letter.is_ascii_alphabetic());
     text.contains("too many requests") || words.any(|word| word == "rate" || word == "ratelimit")
 }
 
-/// Shortens a foreign text to one line.
+/// Truncates a provider's text to one line.
 fn words(text: &str) -> String {
     let text = text.chars().map(|c| if c.is_control() { ' ' } else { c });
     text.take(WORDS_MAX).collect()

@@ -1,4 +1,4 @@
-//! A provider on a socket of this test, which answers as it is told.
+//! Tests against a local provider with scripted responses.
 
 use std::net::SocketAddr;
 
@@ -11,11 +11,11 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 
-/// Longer than anything takes here, and shorter than a call without an answer.
+/// Longer than any operation in these tests, and shorter than the call timeout.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const GOOD: &str = r#"{"jsonrpc":"2.0","id":0,"result":"0x1"}"#;
 
-/// An answer as it goes over the wire. `more` has further lines of its head.
+/// Builds a raw HTTP response. `more` contains additional header lines.
 fn http_answer(status: u16, more: &str, body: &str) -> String {
     let length = body.len();
     format!(
@@ -23,7 +23,7 @@ fn http_answer(status: u16, more: &str, body: &str) -> String {
     )
 }
 
-/// Gives these answers to one request after the other, each on a connection of its own.
+/// Serves these responses to successive requests, each on its own connection.
 async fn answering(answers: Vec<String>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -31,14 +31,14 @@ async fn answering(answers: Vec<String>) -> SocketAddr {
         for answer in answers {
             let (mut stream, _) = listener.accept().await.unwrap();
             read_request(&mut stream).await;
-            // Whoever has enough hangs up.
+            // The client may disconnect before reading everything.
             let _ = stream.write_all(answer.as_bytes()).await;
         }
     });
     address
 }
 
-/// Up to the end of its JSON.
+/// Reads a request up to the end of its JSON body.
 async fn read_request(stream: &mut TcpStream) {
     let mut text = Vec::new();
     while !text.ends_with(b"}") {
@@ -56,7 +56,7 @@ async fn ask(status: u16, body: &str) -> Result<String, ProviderError> {
 }
 
 #[tokio::test]
-async fn an_answer_is_read_and_errors_are_told_apart() {
+async fn responses_are_parsed_and_errors_classified() {
     assert_eq!(ask(200, GOOD).await, Ok("0x1".to_owned()));
     let refusal = r#"{"jsonrpc":"2.0","id":0,"error":{"code":-32005,"message":"more than\n10000 results"}}"#;
     let refused = Err(ProviderError::Refused("more than 10000 results".to_owned()));
@@ -87,7 +87,7 @@ async fn an_answer_is_read_and_errors_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_provider_that_was_asked_too_often_is_left_alone_as_long_as_it_wants() {
+async fn rate_limited_provider_is_not_called_during_backoff() {
     let limit = http_answer(429, "retry-after: 100\r\n", "");
     let address = answering(vec![limit, http_answer(200, "", GOOD)]).await;
     let provider = Provider::new(&format!("http://{address}")).unwrap();
@@ -97,12 +97,12 @@ async fn a_provider_that_was_asked_too_often_is_left_alone_as_long_as_it_wants()
     }
     assert_eq!(
         ProviderError::Busy(Duration::from_millis(99_001)).to_string(),
-        "allows no requests for 100s"
+        "is rate limited for 100s"
     );
 }
 
 #[tokio::test]
-async fn a_short_rest_is_waited_for_in_the_middle_of_a_question() {
+async fn short_backoff_is_awaited_within_a_query() {
     let limit = http_answer(429, "retry-after: 1\r\n", "");
     let address = answering(vec![limit.clone(), limit, http_answer(200, "", GOOD)]).await;
     let provider = Provider::new(&format!("http://{address}")).unwrap();
@@ -110,7 +110,7 @@ async fn a_short_rest_is_waited_for_in_the_middle_of_a_question() {
     assert_eq!(answer, Ok("0x1".to_owned()));
 }
 
-/// Opens a websocket for whoever comes next, and returns it once a request has come.
+/// Accepts the next websocket connection, and returns it once a request has arrived.
 async fn websocket(listener: &TcpListener) -> TcpStream {
     let (mut stream, _) = listener.accept().await.unwrap();
     let (mut head, mut part) = (String::new(), [0; 1024]);
@@ -122,7 +122,7 @@ async fn websocket(listener: &TcpListener) -> TcpStream {
     let lines = head.lines().filter_map(|line| line.split_once(": "));
     let mut keys = lines.filter(|(name, _)| name.eq_ignore_ascii_case("sec-websocket-key"));
     let (_, key) = keys.next().unwrap();
-    // This text is part of the protocol.
+    // This GUID is defined by the websocket protocol.
     let accepted = format!("{key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11");
     let accepted = STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, accepted.as_bytes()));
     let answer = format!(
@@ -135,7 +135,7 @@ async fn websocket(listener: &TcpListener) -> TcpStream {
 }
 
 #[tokio::test]
-async fn a_websocket_that_stays_silent_is_opened_again_also_after_a_call_that_was_given_up() {
+async fn silent_websocket_is_reopened_after_abandoned_call() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let provider = Provider::new(&format!("ws://{address}")).unwrap();
@@ -145,7 +145,7 @@ async fn a_websocket_that_stays_silent_is_opened_again_also_after_a_call_that_wa
     };
     let answering = async {
         let mut stream = websocket(&listener).await;
-        // A text of this length.
+        // A text frame of this length.
         let frame = [&[0x81, u8::try_from(GOOD.len()).unwrap()][..], GOOD.as_bytes()].concat();
         stream.write_all(&frame).await.unwrap();
         stream
@@ -156,9 +156,9 @@ async fn a_websocket_that_stays_silent_is_opened_again_also_after_a_call_that_wa
     assert_eq!(answer, Ok("0x1".to_owned()));
 }
 
-/// Also when whoever has asked is gone: connections would add up.
+/// This must hold even if the caller is gone, or connections would accumulate.
 #[tokio::test]
-async fn a_websocket_that_is_lost_and_stays_silent_when_it_is_opened_again_is_closed() {
+async fn websocket_that_hangs_on_reconnect_is_closed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let provider = Provider::new(&format!("ws://{address}")).unwrap();
@@ -175,17 +175,17 @@ async fn a_websocket_that_is_lost_and_stays_silent_when_it_is_opened_again_is_cl
 }
 
 #[tokio::test]
-async fn an_answer_without_end_is_cut_off() {
+async fn oversized_response_is_rejected() {
     let long = "x".repeat(ANSWER_BYTES_MAX + 1);
     let cut = ask(200, &long).await;
     assert_eq!(
         cut,
-        Err(ProviderError::Silent("an answer above 16 MB".to_owned()))
+        Err(ProviderError::Silent("the response exceeds 16 MB".to_owned()))
     );
 }
 
 #[tokio::test]
-async fn nobody_reads_a_secret_of_the_url_in_the_log() {
+async fn url_secrets_do_not_appear_in_errors() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     drop(listener);
@@ -202,7 +202,7 @@ async fn nobody_reads_a_secret_of_the_url_in_the_log() {
 }
 
 #[test]
-fn only_urls_of_providers_are_taken() {
+fn unsupported_urls_are_rejected() {
     for url in ["", "localhost:8545", "ftp://localhost", "geth.ipc"] {
         assert!(Provider::new(url).is_none(), "{url}");
     }

@@ -10,8 +10,8 @@ use tokio::time::timeout;
 
 use super::ANSWER_BYTES_MAX;
 
-/// Longest time for opening it again. Whoever has asked may be gone by then, so nobody else gives that up: a provider that takes
-/// connections and stays silent would keep one of them each time.
+/// Timeout for reconnecting. The caller may be gone by then, so nothing else would cancel the attempt, and a provider
+/// that accepts connections but stays silent would leak one each time.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The URL to connect to.

@@ -97,7 +97,10 @@ mod tests {
             ..open
         };
         assert!(is_settled(&voted));
-        assert_eq!(outcome(&voted), "voted for 5f1c2a3b: it has 2 of 3; missing: -");
+        assert_eq!(
+            outcome(&voted),
+            "voted for 5f1c2a3b: voting power 2 of 3; missing: -"
+        );
         assert_eq!(outcome(&resolution(Stage::Done)), "5f1c2a3b is done in block 0");
     }
 
