@@ -1,11 +1,11 @@
-//! How fast a node catches up from one and from three others: `cargo bench -p tests --bench catch_up`.
+//! Measures how fast a node catches up from one and from three sources: `cargo bench -p tests --bench catch_up`.
 //!
-//! Three nodes with the same ledger serve Deliver over TLS in this process; a fourth pulls all of it into a ledger of
-//! its own on the same disk: every block verified, every group of blocks synced. All of them share the machine's
-//! cores, so more sources help only as far as one source is what limits. Runs are made in turns; each is told, and the
-//! median. Nothing is asserted.
+//! Three nodes with the same ledger serve Deliver over TLS in this process. A fourth pulls the whole chain into its own
+//! ledger on the same disk, verifying every block and syncing every group of blocks. All nodes share the machine's
+//! CPUs, so more sources help only if a single source is the bottleneck. The configurations alternate, and each run and
+//! the median are printed. Nothing is asserted.
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
 //! | `ORDAIN_BENCH_BLOCKS` | 10000 | blocks to fetch |
 //! | `ORDAIN_BENCH_BLOCK_KIB` | 100 | size of a block, of signed envelopes with 700 bytes of payload each |
@@ -38,7 +38,7 @@ use tests::fixture::{chain, cpu, ports};
 
 const SOURCES: usize = 3;
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no gigabytes written.
+/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip writing gigabytes of data.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    /// Fetches the whole chain into an empty ledger; megabytes in a second.
+    /// Fetches the whole chain into an empty ledger and returns the rate in MB/s.
     async fn fetch(&self, round: usize, sources: usize) -> f64 {
         let data = self.folder.join(format!("fetched-{round}-{sources}"));
         let factory = LedgerFactory::open(LedgerOptions::at(&data)).expect("a data folder");
@@ -160,12 +160,15 @@ impl World {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "megabytes are told without fractions")]
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "megabytes are reported without fractions"
+)]
 fn megabytes(bytes: usize) -> f64 {
     bytes as f64 / 1e6
 }
 
-/// Envelopes of a block of this size.
+/// Builds the envelopes for a block of this size.
 fn envelopes(network: &Network, kib: usize) -> Vec<Bytes> {
     let signer = network.signer();
     let payload = || Bytes::from((0..700).map(|_| rand::random()).collect::<Vec<u8>>());
@@ -174,7 +177,7 @@ fn envelopes(network: &Network, kib: usize) -> Vec<Bytes> {
     (0..count).map(|_| signer.transaction(payload()).bytes).collect()
 }
 
-/// The same files once more: nothing is appended to them.
+/// Hard-links the segment files, which is safe because nothing is appended to them.
 fn link_segments(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for entry in fs::read_dir(from).expect("a folder") {
@@ -204,8 +207,8 @@ Admin: {{ListenAddress: 127.0.0.1:0}}
     ))
 }
 
-/// A node without a listener for clients, so that it does not take the sources, whose certificate it borrows, for
-/// itself.
+/// Configures a node without a client listener, so that it does not mistake the sources, whose certificate it shares,
+/// for itself.
 fn puller_config(msp: &Path, tls: &Path, data: &Path) -> Config {
     let (msp, tls, data) = (msp.display(), tls.display(), data.display());
     parse(&format!(

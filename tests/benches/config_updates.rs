@@ -1,12 +1,12 @@
-//! What config updates cost a channel under load: `cargo bench -p tests --bench config_updates`.
+//! Measures the cost of config updates on a channel under load: `cargo bench -p tests --bench config_updates`.
 //!
-//! Runs come in pairs, one without updates and one with an update every second, in turns. What is looked at is the
-//! ratio within a pair: whatever else the machine does, it does to both. Nothing is asserted about it.
+//! Runs alternate in pairs, one without updates and one with an update every second. The result is the ratio within a
+//! pair, because background load affects both runs alike. Nothing is asserted.
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
-//! | `ORDAIN_BENCH_PAIRS` | 10 | how many pairs |
-//! | `ORDAIN_BENCH_ENVELOPES` | 250000 | envelopes of 1 KiB in each run; it should last some seconds |
+//! | `ORDAIN_BENCH_PAIRS` | 10 | number of pairs |
+//! | `ORDAIN_BENCH_ENVELOPES` | 250000 | envelopes of 1 KiB per run; a run should last several seconds |
 //! | `ORDAIN_ORDERER` | built by cargo | the node's binary |
 
 use std::sync::Arc;
@@ -33,13 +33,13 @@ use tokio::time::Instant;
 
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 const BLOCK_ENVELOPES: u32 = 500;
-/// Short, as an update leaves a last block that is not full, which waits for so long.
+/// Short, because an update leaves a partial last block that waits for this timeout.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// How often the end of signing is looked for.
+/// Polling interval for the end of signing.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minutes of load.
+/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
@@ -60,7 +60,7 @@ fn main() {
     }
 }
 
-/// One pair on a node of its own; every other one begins with the updates.
+/// Measures one pair on a new node. Every other pair starts with the run that has updates.
 async fn measure(pair: usize, envelopes: usize) -> f64 {
     let mut network = Network::new(&NetworkSpec {
         batch: BatchSpec {
@@ -89,7 +89,7 @@ async fn measure(pair: usize, envelopes: usize) -> f64 {
     ratio
 }
 
-/// Envelopes a second, from the first sent to the last delivered.
+/// Returns the envelopes per second, from the first submission to the last delivery.
 async fn run(network: &Network, envelopes: usize, progress: &Arc<Progress>) -> f64 {
     let spec = LoadSpec {
         envelopes,
@@ -107,7 +107,7 @@ async fn run_with_updates(network: &Network, envelopes: usize) -> (f64, u32) {
     let mut updates = 0;
     let progress = Arc::new(Progress::default());
     let sending = async {
-        // What is signed beforehand is not measured.
+        // The initial signing is not measured.
         while progress.signed.load(Ordering::Relaxed) < envelopes as u64 {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -120,7 +120,7 @@ async fn run_with_updates(network: &Network, envelopes: usize) -> (f64, u32) {
     (throughput, updates)
 }
 
-/// The configs are computed here as well, so that no block has to be read for the next update.
+/// Computes the configs locally too, so that the next update needs no block read.
 async fn update_for_ever(network: &Network, updates: &mut u32) {
     let connection = network.connect().await;
     let admin = Arc::new(network.orderer_admin());
@@ -145,7 +145,7 @@ async fn update_for_ever(network: &Network, updates: &mut u32) {
     }
 }
 
-/// A signed update that sets the batch timeout, to another value each time.
+/// Builds a signed update that sets the batch timeout to a new value.
 fn next_update(bundle: &Bundle, admin: &SigningIdentity) -> Bytes {
     let config = bundle.config();
     let mut updated = config.clone();

@@ -1,13 +1,14 @@
-//! What a long chain costs a node: `cargo bench -p tests --bench long_chain`.
+//! Measures the cost of a long chain: `cargo bench -p tests --bench long_chain`.
 //!
-//! Writes a chain of small signed blocks into a data folder, and starts a node on it: with an index, as after a stop,
-//! and without, so that all blocks are read. Then single old blocks are fetched while new ones are ordered, and the whole
-//! chain is read once, as a backup does. After each step stands what is resident. Nothing is asserted.
+//! Writes a chain of small signed blocks into a data folder and starts a node on it twice: with an index, as after a
+//! shutdown, and without one, so that all blocks are read. It then fetches individual old blocks while new ones are
+//! ordered, and reads the whole chain once, as a backup does. Resident memory is printed after each step. Nothing is
+//! asserted.
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
 //! | `ORDAIN_BENCH_BLOCKS` | 1000000 | blocks in the chain, about 1.9 KB each |
-//! | `ORDAIN_BENCH_ORDERED` | 20000 | blocks to order meanwhile, an envelope each |
+//! | `ORDAIN_BENCH_ORDERED` | 20000 | blocks to order during the reads, with one envelope each |
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -24,13 +25,13 @@ use tests::fixture::process::READY;
 use tests::fixture::variables::number;
 use tests::fixture::{chain, memory};
 
-/// Old blocks that are fetched one by one.
+/// Number of old blocks fetched individually.
 const SEEKS: u64 = 500;
-/// A prime: the blocks that are fetched lie all over the chain.
+/// A prime, which spreads the fetched blocks over the whole chain.
 const SEEK_STEP: u64 = 7_368_787;
 const TIMEOUT: Duration = Duration::from_mins(10);
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no gigabytes written.
+/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip writing gigabytes of data.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
@@ -61,7 +62,7 @@ fn main() {
             &network,
             &format!("{ordered} blocks ordered, {SEEKS} old ones fetched meanwhile"),
         );
-        println!("    one took {middle:.1?} at the median, {last:.1?} at most");
+        println!("    median {middle:.1?}, maximum {last:.1?}");
         let began = Instant::now();
         read_all(&network, blocks).await;
         tell(
@@ -86,7 +87,7 @@ fn tell(network: &Network, what: &str) {
         memory::resident_bytes(process) >> 20,
         memory::peak_bytes(process) >> 20,
     );
-    println!("  {what}: {now} MiB resident, {peak} at most since its start");
+    println!("  {what}: {now} MiB resident, peak {peak} since startup");
 }
 
 async fn order(network: &Network, count: u64) {
@@ -98,7 +99,7 @@ async fn order(network: &Network, count: u64) {
         .expect("they are taken");
 }
 
-/// Fetches old blocks, a stream each; answers how long each took, sorted.
+/// Fetches old blocks, each on a new stream, and returns the sorted durations.
 async fn seek(network: &Network, blocks: u64) -> Vec<Duration> {
     let connection = network.connect().await;
     let mut times = Vec::new();

@@ -1,7 +1,7 @@
-//! What each stage of an envelope's path costs, on one thread: `cargo bench -p tests --bench stages`.
+//! Measures the cost of each stage of an envelope's path, on one thread: `cargo bench -p tests --bench stages`.
 //!
-//! Processor time of this thread, in nanoseconds for each envelope of 1 KiB, the best of some rounds, beside the
-//! budget of `docs/architecture.md`. Only the sync waits for something else; its time is that of the clock.
+//! Prints this thread's CPU time in nanoseconds per 1 KiB envelope, as the best of several rounds, next to the budget
+//! from `docs/architecture.md`. Only the sync waits for I/O, so it is measured in wall-clock time.
 
 use std::hint::black_box;
 use std::path::Path;
@@ -35,7 +35,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 
 const PAYLOAD_BYTES: usize = 1024;
 const BLOCK_ENVELOPES: usize = 500;
-/// What one batch of a stream holds, at most.
+/// Maximum number of envelopes in one batch of a stream.
 const BATCH: usize = 128;
 const ROUNDS: usize = 30;
 
@@ -65,8 +65,8 @@ fn network(key: KeyType) -> Network {
     })
 }
 
-/// Times `run` over and over, each time with a fresh value of `prepare`, and prints the best time for each of
-/// `count` envelopes. `row` is the stage's row in the budget.
+/// Times `run` repeatedly, each time with a fresh value from `prepare`, and prints the best time divided by `count`
+/// envelopes. `row` is the stage's row in the budget.
 fn stage<T, R>(
     name: &str,
     row: Option<&str>,
@@ -92,7 +92,7 @@ fn print_row(name: &str, row: Option<&str>, count: usize, time: Duration) {
     println!("{name:<44} {nanos:>9}   {}", row.map(budget).unwrap_or_default());
 }
 
-/// Processor time of this thread.
+/// Returns the CPU time of this thread.
 fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).expect("clocks run forward")
@@ -193,7 +193,7 @@ fn signature_stages(key: KeyType) {
     check_stage(&network, key, &entries);
 }
 
-/// All that the node does for a batch of one stream, before it is ordered.
+/// Measures all the work that the node does on a stream's batch before ordering it.
 fn check_stage(network: &Network, key: KeyType, entries: &[Bytes]) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
@@ -268,7 +268,7 @@ fn ordering_stages(network: &Network) {
     );
 }
 
-/// One block's way through a core.
+/// Passes one block's envelopes through a core.
 fn order(limits: BatchConfig, batch: Vec<Envelope>) -> Vec<Action> {
     let mut core = SoloCore::new(Height(1), ConfigSeq(0), limits);
     let mut actions = Vec::new();
@@ -302,7 +302,7 @@ impl Revalidate for Unchanged {
     }
 }
 
-/// Real blocks on the disk that holds temporary folders.
+/// Measures the block stages on the disk that holds temporary folders.
 fn block_stages(network: &Network) {
     let entries = envelopes(network, BLOCK_ENVELOPES);
     let folder = tempfile::TempDir::with_prefix("ordain-stages-").expect("a temporary folder");
@@ -363,14 +363,14 @@ fn deliver_stages(store: &BlockStore, entries: &[Bytes]) {
     );
 }
 
-/// Processor time and clock time of `run`.
+/// Returns the CPU time and the wall-clock time of `run`.
 fn timed<R>(run: impl FnOnce() -> R) -> (Duration, Duration) {
     let (began, clock) = (thread_time(), Instant::now());
     black_box(run());
     (thread_time().saturating_sub(began), clock.elapsed())
 }
 
-/// Makes blocks that follow one another.
+/// Generates consecutive blocks.
 struct Chain<'a> {
     entries: &'a [Bytes],
     last: Option<SealedBlock>,

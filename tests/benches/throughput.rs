@@ -5,18 +5,18 @@
 //!       └──────── both read from /proc: who used the cores ────────┘
 //! ```
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
-//! | `ORDAIN_BENCH_KEYS` | `ed25519,p256` | which keys sign |
-//! | `ORDAIN_BENCH_LEVELS` | `accepted,committed` | when the node answers |
-//! | `ORDAIN_BENCH_ENVELOPES` | 60000 | how many in each run |
-//! | `ORDAIN_BENCH_STREAMS` | 4 | on how many connections |
-//! | `ORDAIN_BENCH_IN_FLIGHT` | 1000 | unanswered ones of each |
+//! | `ORDAIN_BENCH_KEYS` | `ed25519,p256` | signing key types |
+//! | `ORDAIN_BENCH_LEVELS` | `accepted,committed` | acknowledgement levels |
+//! | `ORDAIN_BENCH_ENVELOPES` | 60000 | envelopes per run |
+//! | `ORDAIN_BENCH_STREAMS` | 4 | number of connections |
+//! | `ORDAIN_BENCH_IN_FLIGHT` | 1000 | envelopes in flight per connection |
 //! | `ORDAIN_BENCH_ROUNDS` | 1 | runs of each kind |
-//! | `ORDAIN_ORDERER` | built by cargo | the node's binary: compare two in turns, never one after the other |
+//! | `ORDAIN_ORDERER` | built by cargo | the node's binary; always alternate runs when comparing two binaries |
 //!
-//! Nothing is asserted about time: that is for whoever reads it. The ceiling is what the processor time of node and
-//! load together would allow if no core ever waited; it moves less with the load of the machine than the rate does.
+//! No timing is asserted. The ceiling is the rate that the combined CPU time of node and load would allow if no CPU
+//! were ever idle. It is less sensitive to background load than the measured rate.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,9 +33,9 @@ use tests::fixture::variables::number;
 const PAYLOAD_BYTES: usize = 1024;
 const BLOCK_ENVELOPES: u32 = 500;
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// How often the end of signing is looked for.
+/// Polling interval for the end of signing.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// The machine the targets are stated for.
+/// Number of CPUs that the targets assume.
 const CORES: f64 = 2.0;
 
 struct Options {
@@ -82,11 +82,11 @@ impl Options {
 
 fn list<T>(variable: &str, default: &str, read: impl Fn(&str) -> Option<T>) -> Vec<T> {
     let text = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
-    let item = |name: &str| read(name).unwrap_or_else(|| panic!("{variable}: {name:?} is not known"));
+    let item = |name: &str| read(name).unwrap_or_else(|| panic!("{variable}: unknown value {name:?}"));
     text.split(',').map(item).collect()
 }
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minutes of load.
+/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
@@ -122,7 +122,7 @@ async fn measure_key(options: &Options, key: KeyType) {
     }
 }
 
-/// One load, and what both processes used from the end of signing to the last delivery.
+/// The result of one load, and the CPU time of both processes from the end of signing to the last delivery.
 struct Run {
     report: LoadReport,
     node: CpuTimes,
@@ -178,7 +178,7 @@ impl Run {
     }
 }
 
-/// Processor times at the moment when signing is over and sending begins.
+/// Returns the CPU times at the moment when signing ends and sending begins.
 async fn after_signing(progress: Arc<Progress>, envelopes: usize, processes: [u32; 2]) -> [CpuTimes; 2] {
     while progress.signed.load(Ordering::Relaxed) < envelopes as u64 {
         tokio::time::sleep(POLL_INTERVAL).await;

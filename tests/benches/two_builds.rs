@@ -1,27 +1,27 @@
-//! Two builds of the node in turns, under the same load:
-//! `ORDAIN_OTHER=PATH/TO/orderer cargo bench -p tests --bench two_builds`.
+//! Compares two builds of the node under the same load: `ORDAIN_OTHER=PATH/TO/orderer cargo bench -p tests --bench
+//! two_builds`.
 //!
-//! The other one may also be the orderer of Hyperledger Fabric (v3.1.5 was tried), built elsewhere: it gets the same
+//! The other binary may also be Hyperledger Fabric's orderer (tested with v3.1.5), built separately. It gets the same
 //! settings.
 //!
-//! Both run all the time, each on a node or more of its own with a channel of their own. Of more nodes, the load goes to
-//! the one that leads, and on a BFT channel to all. Runs come in pairs, and every other pair begins with the other build. What is looked at is
-//! the ratio within a pair, and the geometric mean and range of all: whatever else the machine does, it does to both. A first pair
-//! warms up and does not count. Nothing is asserted.
+//! Both builds run throughout, each with its own nodes and channel. With several nodes, the load goes to the leader, or
+//! to all nodes on a BFT channel. Runs are paired, and the pairs alternate which build goes first. The results are the
+//! ratio within each pair, and the geometric mean and range of the ratios, because background load affects both runs
+//! alike. The first pair is a warm-up and is discarded. Nothing is asserted.
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
 //! | `ORDAIN_OTHER` | - | the binary to compare with |
-//! | `ORDAIN_ORDERER` | built by cargo | the binary that is looked at |
-//! | `ORDAIN_BENCH_NODES` | 1 | nodes of each that order together; their processor time is added up |
-//! | `ORDAIN_BENCH_CONSENSUS` | `etcdraft` | or `bft`, which is of use with 4 nodes and more |
-//! | `ORDAIN_BENCH_PAIRS` | 8 | how many pairs |
-//! | `ORDAIN_BENCH_LOAD` | `one-by-one` | a stream for each envelope, or `streams`: long ones |
+//! | `ORDAIN_ORDERER` | built by cargo | the binary under test |
+//! | `ORDAIN_BENCH_NODES` | 1 | cluster size for each build; the CPU time of its nodes is summed |
+//! | `ORDAIN_BENCH_CONSENSUS` | `etcdraft` | or `bft`, which is useful with 4 or more nodes |
+//! | `ORDAIN_BENCH_PAIRS` | 8 | number of pairs |
+//! | `ORDAIN_BENCH_LOAD` | `one-by-one` | a stream per envelope, or `streams` for persistent streams |
 //! | `ORDAIN_BENCH_KEY` | `ed25519` | or `p256` |
-//! | `ORDAIN_BENCH_ENVELOPES` | 20000 | how many in each run |
-//! | `ORDAIN_BENCH_PAYLOAD` | 1024 | bytes of data in each |
-//! | `ORDAIN_BENCH_CONNECTIONS` | 4 | how many; long streams have one each |
-//! | `ORDAIN_BENCH_IN_FLIGHT` | 32 | unanswered envelopes of each connection |
+//! | `ORDAIN_BENCH_ENVELOPES` | 20000 | envelopes per run |
+//! | `ORDAIN_BENCH_PAYLOAD` | 1024 | payload bytes per envelope |
+//! | `ORDAIN_BENCH_CONNECTIONS` | 4 | number of connections; each persistent stream has its own |
+//! | `ORDAIN_BENCH_IN_FLIGHT` | 32 | envelopes in flight per connection |
 
 use std::time::Duration;
 
@@ -36,7 +36,8 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// Name, unit and value of a figure.
 type Column = (&'static str, &'static str, fn(&Figures) -> f64);
 
-/// What is compared: envelopes a second, median latency to the block, processor time of nodes and load for each envelope.
+/// The compared figures: envelopes per second, median latency to the block, and CPU time per envelope of the nodes and
+/// the load.
 const COLUMNS: [Column; 4] = [
     ("rate", "/s", |figures| figures.rate),
     ("p50", " ms", |figures| figures.p50_ms),
@@ -47,7 +48,7 @@ const COLUMNS: [Column; 4] = [
 struct Options {
     pairs: usize,
     terms: Terms,
-    /// Who sends to whom is filled in for each run.
+    /// Targets and signers are filled in for each run.
     load: LoadSpec,
 }
 
@@ -89,13 +90,13 @@ impl Options {
     }
 }
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minutes of load.
+/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
     let Some(other) = Program::other() else {
-        println!("two_builds: left out, since ORDAIN_OTHER names no binary to compare with");
+        println!("two_builds: skipped, because ORDAIN_OTHER is not set");
         return;
     };
     let options = Options::from_environment();
@@ -174,7 +175,7 @@ fn line([a, b]: &[Figures; 2]) -> String {
     columns.collect::<Vec<_>>().concat()
 }
 
-#[expect(clippy::cast_precision_loss, reason = "some dozens")]
+#[expect(clippy::cast_precision_loss, reason = "a few dozen values")]
 fn to_f64(count: usize) -> f64 {
     count as f64
 }

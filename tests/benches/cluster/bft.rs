@@ -1,7 +1,7 @@
-//! Four nodes with BFT beside four with Raft: envelopes a second, and the time of one at 30 % of that.
+//! Compares four BFT nodes with four Raft nodes: throughput, and latency at 30 % of that throughput.
 //!
-//! A decision takes three one-way messages, four disk syncs and the checks of its block, one after the other. These are
-//! measured beside the same load, since the nodes share processors and disk.
+//! A decision takes three one-way messages, four disk syncs and the validation of its block, in sequence. These steps
+//! are measured under the same load, because the nodes share CPUs and disk.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,9 +24,9 @@ use super::{quantile, row};
 const NODES: usize = 4;
 const BLOCK_ENVELOPES: u32 = 500;
 const CHECKED_BLOCKS: usize = 21;
-/// So that the probe itself does not keep a processor busy.
+/// Keeps the probe itself from saturating a CPU.
 const CHECK_PAUSE: Duration = Duration::from_millis(47);
-/// The load beside which the parts are measured. It outlasts the probes.
+/// Duration of the load under which the steps are measured. It outlasts the probes.
 const PROBED_SECONDS: usize = 6;
 /// The load signs its envelopes first.
 const PROBES_DELAY: Duration = Duration::from_secs(2);
@@ -77,7 +77,7 @@ async fn measure(spec: &ClusterSpec) -> f64 {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "some thousands a second"
+        reason = "a few thousand per second"
     )]
     let rate = (full.throughput * 0.3) as u32;
     let light = committed(envelopes / 6, Some(rate)).await;
@@ -120,7 +120,7 @@ async fn tell_parts(cluster: &Cluster, light: &LoadReport, rate: u32) {
     );
 }
 
-/// The median time in milliseconds that one thread takes to check a proposal of so many new envelopes.
+/// Returns the median time, in milliseconds, for one thread to validate a proposal of `entries` new envelopes.
 async fn checks_ms(cluster: &Cluster, entries: usize) -> f64 {
     let bundle = Bundle::from_block(cluster.genesis()).expect("a config");
     let rules = Rules::new(Arc::new(bundle), false).expect("batch limits");

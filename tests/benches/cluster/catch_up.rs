@@ -1,4 +1,4 @@
-//! How fast a new node has a chain, from one source and from three.
+//! Measures how fast a new node fetches a chain, from one source and from three.
 
 use std::time::Instant;
 
@@ -13,7 +13,7 @@ use super::row;
 const MIB: usize = 1 << 20;
 const PAYLOAD_BYTES: usize = 4096;
 const BLOCK_ENVELOPES: u32 = 200;
-/// Envelopes that are signed and sent at a time, so that memory stays small.
+/// Number of envelopes signed and sent per batch, which limits memory use.
 const RUN_ENVELOPES: usize = 16_000;
 /// Node that joins last.
 const NEWCOMER: usize = 3;

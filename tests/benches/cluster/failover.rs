@@ -1,7 +1,7 @@
-//! From SIGKILL of the leader to the next envelope that is accepted, and to the next that is committed.
+//! Measures the time from SIGKILL of the leader to the next accepted and the next committed envelope.
 //!
-//! A client sends one envelope after another through a node that stays; each that is sent after the kill counts. A
-//! second one keeps a stream open at the same node and counts what it is refused.
+//! One client submits sequentially through a surviving node, and only envelopes sent after the kill count. A second
+//! client keeps a stream open to the same node and counts its rejections.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ pub(crate) async fn run() {
     );
 }
 
-/// When the first envelope that is sent from now on is acknowledged so.
+/// Returns the time at which the first envelope sent from now on is acknowledged at `level`.
 async fn next(cluster: &Cluster, node: usize, level: Acknowledge, oracle: &Arc<Oracle>) -> Instant {
     loop {
         let envelope = cluster.signer().transaction(Bytes::from_static(b"next")).bytes;

@@ -1,4 +1,4 @@
-//! A lone envelope on an idle Raft channel, with `General.Broadcast.CutWhenIdle` and without.
+//! Measures the latency of a single envelope on an idle Raft channel, with and without `General.Broadcast.CutWhenIdle`.
 
 use std::time::Duration;
 

@@ -2,25 +2,24 @@
 //!
 //! | part | measures |
 //! |---|---|
-//! | `failover` | from SIGKILL of the leader to the next envelope that is accepted, and to the next that is committed |
-//! | `catch_up` | how fast a new node has a chain, from one source and from three |
+//! | `failover` | time from SIGKILL of the leader to the next accepted and the next committed envelope |
+//! | `catch_up` | how fast a new node fetches a chain, from one source and from three |
 //! | `start` | from the start of the process to the first accepted envelope: 10,000 blocks, 500 channels |
-//! | `idle` | resident memory, threads, sockets, and use of a core at rest, with 1 and with 500 channels |
-//! | `throughput` | envelopes a second through the leader and through a follower |
-//! | `lone` | the time of one envelope on an idle channel, with `CutWhenIdle` and without |
-//! | `bft` | four nodes with BFT beside four with Raft |
+//! | `idle` | resident memory, threads, sockets and idle CPU use, with 1 and with 500 channels |
+//! | `throughput` | envelopes per second through the leader and through a follower |
+//! | `lone` | latency of one envelope on an idle channel, with and without `CutWhenIdle` |
+//! | `bft` | four BFT nodes compared with four Raft nodes |
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
-//! | `ORDAIN_BENCH_PARTS` | all of them | which parts |
-//! | `ORDAIN_BENCH_KILLS` | 20 | how often the leader is killed |
-//! | `ORDAIN_BENCH_CHAIN_MIB` | 256 | the chain that is caught up with |
-//! | `ORDAIN_BENCH_CHANNELS` | 500 | many channels |
-//! | `ORDAIN_BENCH_ENVELOPES` | 60000 | how many in each run of `throughput` and `bft` |
-//! | `ORDAIN_BENCH_ROUNDS` | 3 | runs of each kind of `throughput` and `bft`; the median is told |
+//! | `ORDAIN_BENCH_PARTS` | all | parts to run |
+//! | `ORDAIN_BENCH_KILLS` | 20 | number of leader kills |
+//! | `ORDAIN_BENCH_CHAIN_MIB` | 256 | size of the chain for `catch_up` |
+//! | `ORDAIN_BENCH_CHANNELS` | 500 | number of channels in the many-channel cases |
+//! | `ORDAIN_BENCH_ENVELOPES` | 60000 | envelopes per run of `throughput` and `bft` |
+//! | `ORDAIN_BENCH_ROUNDS` | 3 | runs per configuration of `throughput` and `bft`; the median is reported |
 //!
-//! Nothing is asserted about time: that is for whoever reads it. Times of election are in units of one election
-//! timeout: ticks of 500 ms, 10 of them.
+//! No timing is asserted. Election times are in units of one election timeout, which is 10 ticks of 500 ms.
 
 mod bft;
 mod catch_up;
@@ -47,7 +46,7 @@ const PARTS: [Part; 7] = [
     ("bft", || Box::pin(bft::run())),
 ];
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minutes of load.
+/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
@@ -67,19 +66,19 @@ fn main() {
     row("load average at the end", &cpu::load_average());
 }
 
-/// One line of the table, as soon as it is known.
+/// Prints one table row as soon as it is measured.
 fn row(what: &str, value: &str) {
     println!("| {what} | {value} |");
 }
 
-/// The value below which this share of them lies.
+/// Returns the quantile `share` of the values.
 fn quantile(values: &mut [f64], share: f64) -> f64 {
     values.sort_by(f64::total_cmp);
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "some dozens of values"
+        reason = "a few dozen values"
     )]
     let place = (values.len() as f64 * share).ceil() as usize;
     values[place.clamp(1, values.len()) - 1]

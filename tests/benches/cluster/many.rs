@@ -1,4 +1,4 @@
-//! Starts with many blocks and many channels, and what nodes use at rest.
+//! Measures startup with many blocks and many channels, and the resource use of idle nodes.
 
 use std::time::{Duration, Instant};
 
@@ -15,9 +15,9 @@ use tests::fixture::variables::number;
 use super::row;
 
 const BLOCKS: usize = 10_000;
-/// How long nodes are left alone before they are looked at.
+/// Settling time before idle nodes are measured.
 const REST: Duration = Duration::from_secs(20);
-/// How long they are watched.
+/// Duration of the measurement.
 const WATCHED: Duration = Duration::from_secs(20);
 
 fn channels() -> usize {
@@ -34,7 +34,7 @@ fn spec(members: usize) -> ClusterSpec {
     spec
 }
 
-/// From the start of a process to the first envelope that it accepts.
+/// Measures the time from process start to the first accepted envelope.
 pub(crate) async fn start() {
     let mut spec = spec(1);
     spec.batch = BatchSpec {
@@ -71,7 +71,7 @@ async fn restart(cluster: &mut Cluster, what: &str) {
     );
 }
 
-/// Nodes that have joined these channels.
+/// Starts nodes and joins them to this many channels.
 async fn joined(members: usize, channels: usize) -> Cluster {
     let mut cluster = Cluster::new(&spec(members));
     let all = cluster.all();
@@ -86,7 +86,7 @@ async fn joined(members: usize, channels: usize) -> Cluster {
     cluster
 }
 
-/// What nodes use while nobody wants anything of them.
+/// Measures the resource use of idle nodes.
 pub(crate) async fn idle() {
     for members in [1, 3] {
         for channels in [1, channels()] {

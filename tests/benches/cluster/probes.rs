@@ -1,4 +1,4 @@
-//! Loads and times that several parts measure.
+//! Loads and timing probes shared by several parts.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use super::quantile;
 
 pub(crate) const PAYLOAD_BYTES: usize = 1024;
 const SAMPLES: usize = 200;
-/// So that the probe itself does not keep the disk busy.
+/// Keeps the probe itself from saturating the disk.
 const SYNC_PAUSE: Duration = Duration::from_millis(7);
 
 /// Runs a load at the leader.
@@ -28,7 +28,7 @@ pub(crate) async fn load(cluster: &Cluster, change: impl FnOnce(LoadSpec) -> Loa
     report
 }
 
-/// The median time in milliseconds to the answer, where each envelope is sent once the one before is answered.
+/// Returns the median response time, in milliseconds, with one envelope in flight.
 pub(crate) async fn one_at_a_time(cluster: &Cluster, level: Acknowledge) -> f64 {
     let alone = |spec| LoadSpec {
         envelopes: SAMPLES,
@@ -40,7 +40,7 @@ pub(crate) async fn one_at_a_time(cluster: &Cluster, level: Acknowledge) -> f64 
     load(cluster, alone).await.acknowledgement.p50_ms
 }
 
-/// The median time in milliseconds to append a little to a file of the nodes' disk and sync it.
+/// Returns the median time, in milliseconds, of a small append and sync on the nodes' disk.
 pub(crate) async fn sync_ms(cluster: &Cluster) -> f64 {
     let mut file = std::fs::File::create(cluster.folder().join("synced")).expect("a file");
     let mut times = Vec::with_capacity(SAMPLES);

@@ -1,4 +1,4 @@
-//! Envelopes a second of three nodes, through the leader and through a follower.
+//! Measures the throughput of three nodes, through the leader and through a follower.
 
 use client::broadcast::Acknowledge;
 use client::crypto::KeyType;

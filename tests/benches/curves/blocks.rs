@@ -1,4 +1,4 @@
-//! Processor time of a block, with a short and with a long chain below it.
+//! Measures the CPU time per block for short and long chains.
 
 use std::iter::successors;
 
@@ -13,12 +13,12 @@ use tests::fixture::network::{Network, NetworkSpec};
 use super::plot::{Axis, Line, Panel, draw};
 use super::{Options, load, row};
 
-/// The shortest chain; each other one is ten times as long as the one before.
+/// Length of the shortest chain. Each further chain is ten times longer.
 const BLOCKS_MIN: u32 = 1000;
-/// The last blocks of a chain are ordered, so that the node has warmed up.
+/// Number of final blocks of each chain that are really ordered, to warm up the node.
 const WARM_UP: u32 = 500;
 const MEASURED: u32 = 20_000;
-/// Data of the only envelope in each block.
+/// Payload size of the single envelope in each block.
 const PAYLOAD_BYTES: usize = 16;
 
 pub(crate) async fn run(options: &Options) {
@@ -50,7 +50,7 @@ pub(crate) async fn run(options: &Options) {
     );
 }
 
-/// On a node of its own.
+/// Measures one chain length on a new node.
 async fn measure(options: &Options, blocks: u32) -> Figures {
     let mut network = Network::new(&NetworkSpec {
         key: options.terms.key,

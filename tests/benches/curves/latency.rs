@@ -1,4 +1,4 @@
-//! How long an envelope takes into a block, at a fixed rate.
+//! Measures the latency from submission to block at a fixed rate.
 
 use client::load::LoadSpec;
 use tests::fixture::candidate::{Candidate, NO_TIME_MAX};
@@ -7,9 +7,9 @@ use super::plot::{ABOVE, Axis, BESIDE, Line, Panel, draw};
 use super::throughput::USUAL_STREAMS;
 use super::{Options, lines, load, row};
 
-/// The load in percent of what as many streams can bring.
+/// Load levels, in percent of the maximum throughput with the same number of streams.
 const SHARES: [u32; 6] = [10, 30, 50, 70, 80, 90];
-/// At each load. The one in the middle counts: a single one may meet something else that the machine does.
+/// Runs per load level. The median is used, because background activity may disturb a single run.
 const RUNS: usize = 3;
 
 pub(crate) async fn run(options: &Options, candidates: &[Candidate], rates: &[u32]) {

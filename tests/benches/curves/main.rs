@@ -1,29 +1,29 @@
 //! Throughput, latency and cost as curves: `cargo bench -p tests --bench curves`.
 //!
-//! Measures the node, or with `ORDAIN_OTHER` two programs in turns: another build, or the orderer of Hyperledger Fabric,
-//! built elsewhere. Every run is a row of the table that is printed, and a point in one of the plots:
+//! Measures the node. With `ORDAIN_OTHER`, it alternates with a second binary: another build, or Hyperledger Fabric's
+//! orderer, built separately. Every run is a row of the printed table and a point in one of the plots:
 //!
 //! | plot | shows |
 //! |---|---|
-//! | `throughput.svg` | envelopes a second with more and more long streams; with a stream for each envelope, and more and more of them unanswered |
-//! | `latency.svg` | how long an envelope takes into a block, at more and more load: up to 90 % of the throughput just measured with as many streams |
-//! | `blocks.svg` | processor time of a block with more and more blocks in the chain |
+//! | `throughput.svg` | envelopes per second by number of persistent streams, and by number of envelopes in flight with a stream per envelope |
+//! | `latency.svg` | latency to the block by load, up to 90 % of the throughput just measured with the same number of streams |
+//! | `blocks.svg` | CPU time per block by chain length |
 //!
-//! The last one is about our node alone, on a channel without Raft: only there can a long chain be written without
+//! The last plot covers only Ordain, on a channel without Raft, because only there can a long chain be written without
 //! ordering it.
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
 //! | `ORDAIN_OTHER` | - | a binary to compare with |
 //! | `ORDAIN_OTHER_NAME` | `other` | its name in the plots |
-//! | `ORDAIN_ORDERER` | built by cargo | the binary that is looked at |
-//! | `ORDAIN_BENCH_FOLDER` | `docs/performance` | where the plots go; those that are there are replaced |
-//! | `ORDAIN_BENCH_NODES` | 1 | nodes of each program that order together; the load goes to the one that leads |
+//! | `ORDAIN_ORDERER` | built by cargo | the binary under test |
+//! | `ORDAIN_BENCH_FOLDER` | `docs/performance` | output folder; existing plots are replaced |
+//! | `ORDAIN_BENCH_NODES` | 1 | cluster size for each binary; the load goes to the leader |
 //! | `ORDAIN_BENCH_KEY` | `ed25519` | or `p256` |
-//! | `ORDAIN_BENCH_SECONDS` | 2 | how long a run lasts at most |
-//! | `ORDAIN_BENCH_BLOCKS` | 100000 | the longest chain; 1000000 takes 2 GB of disk and some minutes more |
+//! | `ORDAIN_BENCH_SECONDS` | 2 | maximum duration of a run |
+//! | `ORDAIN_BENCH_BLOCKS` | 100000 | length of the longest chain; 1000000 takes 2 GB of disk and several more minutes |
 //!
-//! Envelopes have 1 KiB, those of the last plot 16 bytes. Nothing is asserted about time.
+//! Envelopes are 1 KiB, or 16 bytes for the last plot. No timing is asserted.
 
 mod blocks;
 mod latency;
@@ -42,15 +42,15 @@ use tests::fixture::cpu;
 use tests::fixture::variables::{in_repository, number, path};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Signed for a run that is as fast as it can be: more than most use up.
+/// Number of envelopes signed for a run at full speed. Most runs use fewer.
 const ENVELOPES: usize = 100_000;
 
-/// What all parts need to know.
+/// Options shared by all parts.
 struct Options {
     terms: Terms,
     folder: PathBuf,
     seconds: u32,
-    /// In the longest chain.
+    /// Number of blocks in the longest chain.
     blocks: u32,
 }
 
@@ -69,7 +69,7 @@ impl Options {
         Duration::from_secs(self.seconds.into())
     }
 
-    /// For the titles of plots.
+    /// Describes the number of nodes, for plot titles.
     fn nodes(&self) -> String {
         match self.terms.nodes {
             1 => "one node".to_owned(),
@@ -78,13 +78,13 @@ impl Options {
     }
 }
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minutes of load.
+/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
     let options = Options::from_environment();
-    // Now, and not after minutes, it shows whether plots can be written.
+    // Fail now, rather than after minutes, if the plots cannot be written.
     fs::create_dir_all(&options.folder).expect("a folder for the plots");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(run(&options));
@@ -102,7 +102,7 @@ async fn run(options: &Options) {
     let mut candidates = Vec::new();
     for program in [Some(Program::ours()), Program::other()].iter().flatten() {
         let candidate = Candidate::start(options.terms, program).await;
-        // The first run of a node is slower than all others.
+        // Warm up, because a node's first run is slower than the others.
         candidate.measure(&load(), options.time_max()).await;
         candidates.push(candidate);
     }
@@ -112,12 +112,12 @@ async fn run(options: &Options) {
     );
     let rates = throughput::run(options, &candidates).await;
     latency::run(options, &candidates, &rates).await;
-    // They would only disturb what follows.
+    // Stop the candidates so that they do not disturb the next measurements.
     drop(candidates);
     blocks::run(options).await;
 }
 
-/// What all loads have in common.
+/// Returns the settings common to all loads.
 fn load() -> LoadSpec {
     LoadSpec {
         envelopes: ENVELOPES,
@@ -127,13 +127,13 @@ fn load() -> LoadSpec {
     }
 }
 
-/// A line without points for each candidate.
+/// Returns an empty plot line for each candidate.
 fn lines(candidates: &[Candidate]) -> Vec<plot::Line> {
     let line = |candidate: &Candidate| plot::Line::new(&candidate.name);
     candidates.iter().map(line).collect()
 }
 
-/// One line of the table, as soon as it is known.
+/// Prints one table row as soon as it is measured.
 fn row(program: &str, load: &str, figures: &Figures) {
     println!(
         "| {program} | {load} | {:.0} | {:.1} | {:.1} | {:.1} |",

@@ -1,4 +1,4 @@
-//! Plots of lines, as SVG files on white, which read well on dark pages too.
+//! Line plots as SVG files with a white background, so that they are also readable on dark pages.
 //!
 //! ```text
 //! title
@@ -25,21 +25,21 @@ use plotters::style::{Color, IntoFont, RGBColor, TextStyle, WHITE};
 
 /// Width and height of a panel, in pixels.
 const PANEL: (u32, u32) = (470, 340);
-/// Room for the title and the names of the lines.
+/// Height reserved for the title and the legend.
 const HEAD: i32 = 64;
 const MARGIN: i32 = 14;
-/// What a letter of a name takes, with some to spare.
+/// Width of one legend character, with some margin.
 const LETTER: i32 = 9;
-/// Ticks that have room for their numbers beside each other, and above each other.
+/// Maximum number of ticks whose labels fit on a horizontal and on a vertical axis.
 pub(crate) const BESIDE: usize = 6;
 pub(crate) const ABOVE: usize = 9;
 
 const INK: RGBColor = RGBColor(40, 40, 40);
 const GRID: RGBColor = RGBColor(222, 222, 222);
-/// Of the lines in their order: blue and orange, which all eyes tell apart.
+/// Line colours, in order: blue and orange, which are distinguishable with colour blindness.
 const COLOURS: [RGBColor; 2] = [RGBColor(0, 114, 178), RGBColor(213, 94, 0)];
 
-/// What was measured of a program.
+/// The measurements of one binary.
 pub(crate) struct Line {
     name: String,
     pub(crate) points: Vec<(f64, f64)>,
@@ -53,7 +53,7 @@ impl Line {
         }
     }
 
-    /// Upwards, one for each point.
+    /// Returns the y value of each point.
     pub(crate) fn values(&self) -> impl Iterator<Item = f64> {
         self.points.iter().map(|(_, value)| *value)
     }
@@ -67,7 +67,7 @@ pub(crate) struct Panel {
     pub(crate) lines: Vec<Line>,
 }
 
-/// The values of an axis, and which of them have a tick.
+/// The range and the ticks of an axis.
 #[derive(Clone)]
 pub(crate) struct Axis {
     title: &'static str,
@@ -77,7 +77,7 @@ pub(crate) struct Axis {
 }
 
 impl Axis {
-    /// Logarithmic, with a tick at each of these and some room on both sides.
+    /// Creates a logarithmic axis with these ticks and a margin on both sides.
     pub(crate) fn at(title: &'static str, ticks: Vec<f64>) -> Self {
         let (least, most) = bounds(ticks.iter().copied());
         Self {
@@ -88,8 +88,8 @@ impl Axis {
         }
     }
 
-    /// Logarithmic, with ticks at round numbers around all values; where these would be more than `ticks_max`, only at
-    /// powers of ten.
+    /// Creates a logarithmic axis that spans all values, with ticks at round numbers. If that gives more than
+    /// `ticks_max` ticks, only powers of ten are used.
     pub(crate) fn spanning(title: &'static str, ticks_max: usize, values: impl Iterator<Item = f64>) -> Self {
         let (least, most) = bounds(values);
         let round = round_numbers();
@@ -97,7 +97,7 @@ impl Axis {
         let end = round.iter().position(|number| *number >= most);
         let end = end.unwrap_or(round.len() - 1).max(first + 1);
         let are_few = end - first < ticks_max;
-        // Every third of them is a power of ten.
+        // Every third round number is a power of ten.
         let ticked = (first..=end).filter(|place| are_few || place.is_multiple_of(3));
         Self {
             title,
@@ -107,7 +107,7 @@ impl Axis {
         }
     }
 
-    /// Linear, with up to five steps.
+    /// Creates a linear axis with up to five steps.
     pub(crate) fn from_zero(title: &'static str, values: impl Iterator<Item = f64>) -> Self {
         let (_, most) = bounds(values);
         let round = round_numbers();
@@ -122,7 +122,7 @@ impl Axis {
         }
     }
 
-    /// Where a value lies between the ends: 0 at the first, 1 at the last.
+    /// Returns the relative position of a value on the axis, from 0 to 1.
     fn place(&self, value: f64) -> f64 {
         let scale = |value: f64| if self.is_logarithmic { value.ln() } else { value };
         let (from, to) = self.ends;
@@ -139,7 +139,7 @@ impl Ranged for Axis {
         from + (f64::from(to - from) * self.place(*value)).round() as i32
     }
 
-    /// There are no lines between those of the ticks.
+    /// Draws no minor grid lines between the ticks.
     fn key_points<Hint: KeyPointHint>(&self, hint: Hint) -> Vec<f64> {
         if hint.weight().allow_light_points() {
             return Vec::new();
@@ -158,16 +158,16 @@ fn bounds(values: impl Iterator<Item = f64>) -> (f64, f64) {
     })
 }
 
-/// 0.01, 0.02, 0.05, 0.1 and so on, upwards.
+/// Returns 0.01, 0.02, 0.05, 0.1 and so on.
 fn round_numbers() -> Vec<f64> {
     let of_power = |power| [1.0, 2.0, 5.0].map(|digit: f64| digit * 10_f64.powi(power));
     (-2..=9).flat_map(of_power).collect()
 }
 
-/// Writes a plot of some panels, whose lines have the same names.
+/// Writes a plot of several panels, whose lines have the same names.
 pub(crate) fn draw(path: &Path, title: &str, panels: &[Panel]) {
     let drawn = try_draw(path, title, panels);
-    drawn.unwrap_or_else(|error| panic!("{} cannot be drawn: {error}", path.display()));
+    drawn.unwrap_or_else(|error| panic!("cannot draw {}: {error}", path.display()));
 }
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
@@ -226,7 +226,7 @@ fn draw_panel(area: &Area<'_>, panel: &Panel) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The library divides a size by 1.24 to have pixels.
+/// The library divides a font size by 1.24 to get pixels.
 fn letters(size: i32) -> TextStyle<'static> {
     ("sans-serif", size).into_font().color(&INK)
 }

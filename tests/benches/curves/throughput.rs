@@ -1,4 +1,4 @@
-//! Envelopes a second: with long streams, and with a stream for each envelope.
+//! Measures throughput with persistent streams and with a stream per envelope.
 
 use client::load::LoadSpec;
 use tests::fixture::candidate::Candidate;
@@ -6,17 +6,18 @@ use tests::fixture::candidate::Candidate;
 use super::plot::{Axis, Line, Panel, draw};
 use super::{Options, lines, load, row};
 
-/// Long streams; with a stream for each envelope, unanswered envelopes.
+/// Number of persistent streams or, with a stream per envelope, of envelopes in flight.
 const STEPS: [u32; 5] = [1, 4, 16, 64, 256];
-/// Unanswered envelopes of a long stream.
+/// Envelopes in flight per persistent stream.
 const IN_FLIGHT: usize = 32;
 /// Connections that carry the streams for single envelopes.
 const CONNECTIONS: usize = 4;
 
-/// Of long streams: as many as a busy node has, and few enough for each read to bring several envelopes.
+/// Number of persistent streams that is typical of a busy node, and low enough for each read to return several
+/// envelopes.
 pub(crate) const USUAL_STREAMS: u32 = 16;
 
-/// Returns how many envelopes a second each candidate orders with the usual number of long streams.
+/// Returns each candidate's envelopes per second with the usual number of persistent streams.
 pub(crate) async fn run(options: &Options, candidates: &[Candidate]) -> Vec<u32> {
     let long = |streams| LoadSpec {
         streams,
@@ -32,7 +33,7 @@ pub(crate) async fn run(options: &Options, candidates: &[Candidate]) -> Vec<u32>
     };
     let single = sweep(options, candidates, "unanswered, a stream for each", single).await;
     let rates_at_usual = long.iter().map(at_usual_streams).collect();
-    // The same in both panels, so that they can be compared.
+    // Both panels share the axis, so that they can be compared.
     let rates = Axis::from_zero(
         "envelopes a second",
         long.iter().chain(&single).flat_map(Line::values),
@@ -57,7 +58,7 @@ pub(crate) async fn run(options: &Options, candidates: &[Candidate]) -> Vec<u32>
     rates_at_usual
 }
 
-/// Measures all candidates at each step, in turns.
+/// Measures all candidates in turn at each step.
 async fn sweep(
     options: &Options,
     candidates: &[Candidate],

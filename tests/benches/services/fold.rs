@@ -1,4 +1,4 @@
-//! How fast an agent turns blocks into state: read from a ledger, folded, and durable in the agent's own file.
+//! Measures how fast an agent applies blocks: reading them from a ledger, folding them, and persisting the state.
 
 use std::time::{Duration, Instant};
 
@@ -23,16 +23,16 @@ use tests::fixture::members::{EURO, Members};
 use super::pair::{Pair, message};
 use super::{per_second, row};
 
-/// In each run.
+/// Number of messages per run.
 const MESSAGES: usize = 10_000;
 const BLOCK_MESSAGES: usize = 500;
-/// Fewer than have their signatures checked together.
+/// Below the threshold for batch signature verification.
 const BATCH_MESSAGES: usize = 20;
-/// Blocks that an agent folds together while it is behind.
+/// Number of blocks that a lagging agent folds together.
 const TOGETHER: usize = 64;
-/// Accounts with payment channels, half of them as leaders. A batch is cheaper where keys come twice.
+/// Number of accounts with payment channels, half of them as leaders. Batch verification is cheaper when keys repeat.
 const ACCOUNTS: u16 = 1000;
-/// Size of the data in messages of no module.
+/// Payload size of messages that belong to no module.
 const OTHER_BYTES: usize = 1024;
 
 pub(crate) async fn run() {
@@ -76,7 +76,7 @@ fn tell(what: &str, took: Duration) {
     row(&what, &rate, "8,000");
 }
 
-/// Opens all of them but each `bad`th, where a signature is another one's.
+/// Builds the openings of all pairs. Every `bad`th opening has a wrong signature.
 fn open_but(pairs: &[Pair], bad: usize) -> impl Iterator<Item = Bytes> {
     pairs.iter().enumerate().map(move |(place, pair)| {
         let mut terms = pair.terms();
@@ -99,7 +99,7 @@ fn close(pair: &Pair) -> Bytes {
 /// An ordering channel in a ledger, and the agent that follows it.
 struct Chain {
     tag: ChannelTag,
-    /// The bank's.
+    /// The bank's signer.
     signer: EnvelopeSigner,
     tip: SealedBlock,
     ledger: BlockStore,
@@ -110,14 +110,14 @@ struct Chain {
 }
 
 impl Chain {
-    /// With a setup in force.
+    /// Creates a chain with an active setup.
     async fn new(members: &Members) -> Self {
         let file = ConnectionFile::read(&members.settings("bank").connection).expect("a connection file");
         let genesis = std::fs::read(file.genesis.as_ref().expect("a genesis block")).expect("its file");
         let genesis = SealedBlock::from_bytes(genesis.into()).expect("a block");
         let folder = TempDir::with_prefix("ordain-fold-").expect("a temporary folder");
         let options = LedgerOptions {
-            cache_bytes_max: 0, // what is read comes from the disk
+            cache_bytes_max: 0, // force all reads to go to the disk
             ..LedgerOptions::at(folder.path().join("ledger"))
         };
         let ledgers = LedgerFactory::open(options).expect("a data folder");
@@ -127,7 +127,7 @@ impl Chain {
         ledger.append(&genesis).expect("block 0");
         let store = Store::open(&folder.path().join("state.redb")).expect("a store");
         let signer = file.signer().expect("an identity");
-        // The messages are those of others: an agent keeps what becomes of its own.
+        // Treat the messages as foreign, because an agent also stores the outcomes of its own messages.
         let keeper = BlockApplier::open(store.clone(), &genesis, Rules::default(), Bytes::new());
         let mut chain = Self {
             tag: ChannelTag(*genesis.hash()),
@@ -146,7 +146,7 @@ impl Chain {
         chain
     }
 
-    /// Gives each account more than it needs.
+    /// Funds each account with more than it needs.
     async fn issue(&mut self) {
         let issue = |number: u16| {
             let issue = Issue {
@@ -161,7 +161,7 @@ impl Chain {
         self.fold(asset::NAME, (0..ACCOUNTS).map(issue)).await;
     }
 
-    /// As many payment channels as there are messages in a run, each with the account after the last one's.
+    /// Returns one payment channel per message of a run, using the accounts in rotation.
     fn pairs(&self, run: usize) -> Vec<Pair> {
         let pair = |number: usize| {
             let leader = u16::try_from(number % usize::from(ACCOUNTS / 2)).expect("below the accounts");
@@ -171,10 +171,10 @@ impl Chain {
         (run * MESSAGES..(run + 1) * MESSAGES).map(pair).collect()
     }
 
-    /// Puts messages with this data into blocks. Returns how long the agent takes from reading them until their state is
-    /// durable.
+    /// Writes messages with this data into blocks. Returns the time from reading the blocks until the resulting state
+    /// is durable.
     async fn fold(&mut self, module: &str, data: impl IntoIterator<Item = Bytes>) -> Duration {
-        // The first setup comes before its rules.
+        // The first setup precedes the rules that it selects.
         let rules = if module == setup::NAME {
             RulesVersion::V1
         } else {
@@ -203,7 +203,7 @@ impl Chain {
         began.elapsed()
     }
 
-    /// How many payment channels the state has.
+    /// Returns the number of payment channels in the state.
     fn open_channels(&self) -> usize {
         let [from, to] = [&b"chan/"[..], b"chan0"].map(|key| record_key(settlement::NAME, key));
         let records = self.store.view().expect("a state").scan(&from, &to, usize::MAX);
@@ -217,8 +217,8 @@ fn key(number: u16) -> AccountKey {
     AccountKey::from_seed(seed)
 }
 
-/// Judges signatures alone and together with others: ordinary ones, good and bad, and those by keys of small order, where
-/// the two differ under other rules. Returns how many differ, and how many there are.
+/// Verifies signatures individually and in a batch: valid ones, invalid ones, and ones by small-order keys, for which
+/// the two methods disagree under other rules. Returns the number of disagreements and the total.
 fn different_verdicts(tag: &ChannelTag) -> (usize, usize) {
     const PURPOSE: Purpose = Purpose {
         module: "bench",

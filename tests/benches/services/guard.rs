@@ -1,4 +1,4 @@
-//! A member with many payment channels, whose agent is a process of its own.
+//! A member with many payment channels, whose agent is a separate process.
 //!
 //! ```text
 //! first run: the agent folds all openings, and guards them ──> it ends ──> a partner registers an old state
@@ -38,12 +38,12 @@ use super::pair::{FIRST, Pair};
 use super::{channel, row};
 
 const CHANNELS: u64 = 10_000;
-/// Whose accounts the member has payment channels with: one, whose key is here.
+/// Key seed of the single partner of all payment channels.
 const PARTNER: [u8; 32] = [200; 32];
-/// Blocks whose cost is looked at.
+/// Number of blocks whose cost is measured.
 const BLOCKS: u32 = 60;
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long an agent is watched to see whether it has come to rest, and how much of that it may use then.
+/// Interval over which an agent is checked for idleness, and the CPU time that it may use in that interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REST: Duration = Duration::from_millis(25);
 
@@ -63,7 +63,7 @@ pub(crate) async fn run() {
     rest(&agent).await;
     stop(&agent);
 
-    // The agent looks at them in this order.
+    // The agent processes the payment channels in this order.
     let last = pairs
         .iter()
         .max_by(|a, b| a.id.cmp(&b.id))
@@ -101,7 +101,7 @@ pub(crate) async fn run() {
     );
 }
 
-/// Has all of them opened on the ordering channel.
+/// Opens all payment channels on the ordering channel.
 async fn open(settings: &MemberSettings, pairs: &[Pair]) {
     let file = ConnectionFile::read(&settings.connection).expect("a connection file");
     let (signer, targets) = (
@@ -118,7 +118,7 @@ async fn open(settings: &MemberSettings, pairs: &[Pair]) {
     assert_eq!(ordered.expect("all are ordered"), CHANNELS);
 }
 
-/// Writes what the member would have of them after some payments.
+/// Writes the records that the member would have after some payments.
 async fn keep(folder: &Path, pairs: &[Pair]) {
     let record = |pair: &Pair| {
         let record = Record {
@@ -135,7 +135,7 @@ async fn keep(folder: &Path, pairs: &[Pair]) {
     store.write(records).await.expect("a disk with room");
 }
 
-/// The partner closes a payment channel with a state that is not the newest one.
+/// Closes a payment channel as the partner, with an outdated state.
 async fn register_old(bank: &Member, partner: &AccountKey, pair: &Pair) {
     let close = Close { id: pair.id.clone() }.encode_to_vec();
     let closer = Closer {
@@ -155,7 +155,7 @@ async fn register_old(bank: &Member, partner: &AccountKey, pair: &Pair) {
     assert_eq!(submitted.expect("an answer"), Code::Ok);
 }
 
-/// Waits until the newest state stands in the dispute.
+/// Waits until the newest state is registered in the dispute.
 async fn wait_until_answered(replica: &Replica, id: &Bytes) {
     let mut position = replica.position();
     loop {
@@ -170,7 +170,7 @@ async fn wait_until_answered(replica: &Replica, id: &Bytes) {
     }
 }
 
-/// Starts the agent of a member, which nobody can reach but its ordering channel.
+/// Starts a member's agent, connected only to its ordering channel.
 fn start(settings: &MemberSettings) -> Process {
     let folder = &settings.folder;
     let text = format!(
@@ -202,7 +202,7 @@ fn stop(agent: &Process) {
     assert!(ended.is_some(), "it does not end:\n{}", agent.log().text());
 }
 
-/// Waits until an agent serves and has nothing more to do.
+/// Waits until an agent is ready and idle.
 async fn rest(agent: &Process) {
     assert!(
         agent.wait_for(READY, TIMEOUT),
@@ -220,7 +220,7 @@ async fn rest(agent: &Process) {
     }
 }
 
-/// What two agents use for the same blocks, each.
+/// Returns the CPU time that each of two agents uses for the same blocks.
 async fn block_cost(bank: &Member, settings: &MemberSettings, agents: [&Process; 2]) -> [Duration; 2] {
     let client = sdk::Client::open(&settings.connection).expect("a connection file");
     let height = || bank.replica().position().borrow().height;

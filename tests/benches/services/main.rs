@@ -1,18 +1,18 @@
-//! The speed of what an agent stands on (`agent/services`): `cargo bench -p tests --bench services`.
+//! Benchmarks of the agent's services (`agent/services`): `cargo bench -p tests --bench services`.
 //!
-//! | part | measures | should be |
+//! | part | measures | target |
 //! |---|---|---|
-//! | `payments` | payments a second between two members: those that wait share the next state | 50,000 |
-//! | `states` | states a second over 100 payment channels, each signed, checked and durable on both sides | 5,000 |
-//! | `publish` | 99 of 100 published states are durable within, 1,000 payment channels with 10 a second each | 10 ms |
-//! | `fold` | messages a second with two signatures each, from disk; the cost of messages of no module | 8,000; 5 us |
+//! | `payments` | payments per second between two members, where queued payments share the next state | 50,000 |
+//! | `states` | states per second over 100 payment channels, each signed, verified and durable on both sides | 5,000 |
+//! | `publish` | 99th percentile until a published state is durable, for 1,000 payment channels with 10 states per second each | 10 ms |
+//! | `fold` | messages per second from disk, with two signatures each; cost of a message that belongs to no module | 8,000; 5 us |
 //! | `guard` | an agent with 10,000 guarded payment channels: start, memory, cost of a block | 2 s; 300 MB; as with none |
 //!
-//! Words choose parts: `cargo bench -p tests --bench services -- fold guard`. Each takes some ten seconds.
+//! Arguments select parts: `cargo bench -p tests --bench services -- fold guard`. Each part takes tens of seconds.
 //!
-//! The last column is meant for two cores, which agents, node and load share here. On a larger machine `taskset -c 0,1` in
-//! front of the command takes two. `TMPDIR` says on which disk the files are; in memory each sync is free. Nothing is
-//! asserted about time.
+//! The targets assume two CPUs shared by the agents, the node and the load. On a larger machine, prefix the command
+//! with `taskset -c 0,1`. `TMPDIR` selects the disk; on an in-memory file system, syncs cost nothing. No timing is
+//! asserted.
 
 mod fold;
 mod guard;
@@ -38,7 +38,7 @@ const PARTS: [Part; 5] = [
     ("guard", || Box::pin(guard::run())),
 ];
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minute of load.
+/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the load.
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if !arguments.iter().any(|argument| argument == "--bench") {
@@ -55,7 +55,7 @@ fn main() {
     println!("| measured | value | should be |\n|---|---|---|");
     for (name, part) in PARTS {
         if chosen.is_empty() || chosen.iter().any(|word| *word == name) {
-            // Whatever a part leaves running ends with its runtime.
+            // A runtime per part stops any tasks that the part leaves running.
             let runtime = Runtime::new().expect("a runtime");
             runtime.block_on(part());
         }
@@ -63,7 +63,7 @@ fn main() {
     row("load average at the end", &cpu::load_average(), "");
 }
 
-/// One line of the table, as soon as it is known.
+/// Prints one table row as soon as it is measured.
 fn row(what: &str, value: &str, should_be: &str) {
     println!("| {what} | {value} | {should_be} |");
 }

@@ -1,4 +1,4 @@
-//! Payment channels whose two keys are both here: whatever their members would sign.
+//! Payment channels for which the benchmark holds both keys and can sign any state.
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,13 +8,13 @@ use services::wire::settlement::settlement_message::Kind;
 use services::wire::settlement::{Balances, LedgerState, Open, Params, SettlementMessage, Signed};
 use tests::fixture::members::EURO;
 
-/// What the leader puts in; the follower nothing.
+/// The leader's deposit. The follower deposits nothing.
 pub(crate) const FIRST: u64 = 2;
-/// In beats: longer than anything lasts here.
+/// Dispute window in beats, longer than any benchmark run.
 const WINDOW: u64 = 1000;
 const OPEN_UNTIL: u64 = 1_000_000;
 
-/// A payment channel with the keys of both parts.
+/// A payment channel with the keys of both parties.
 pub(crate) struct Pair {
     pub(crate) id: Bytes,
     pub(crate) params: Params,
@@ -23,7 +23,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// Number `number` of those of these two on the ordering channel `tag`.
+    /// Creates payment channel `number` between these keys on the ordering channel `tag`.
     pub(crate) fn new(tag: &ChannelTag, keys: [AccountKey; 2], number: u64) -> Self {
         let [leader, follower] = keys.each_ref().map(|key| key.account().to_bytes());
         let params = Params {
@@ -55,7 +55,7 @@ impl Pair {
         message(Kind::Open(Open { params }))
     }
 
-    /// A complete state in which the leader has paid so much.
+    /// Returns a fully signed state in which the leader has paid `paid`.
     pub(crate) fn state(&self, version: u64, paid: u64) -> Signed {
         self.sign(LEDGER_STATE, &self.ledger_state(version, paid))
     }
@@ -89,7 +89,7 @@ impl Pair {
     }
 }
 
-/// After the leader has paid so much.
+/// Returns the balances after the leader has paid `paid`.
 fn balances(paid: u64) -> Balances {
     Balances {
         leader: vec![FIRST - paid],

@@ -15,16 +15,16 @@ use tokio::time::{sleep, timeout};
 
 use super::{channel, per_second, row};
 
-/// In each run of `payments`.
+/// Number of payments per run of `payments`.
 const PAYMENTS: usize = 160_000;
-/// Payment channels of `states`.
+/// Number of payment channels in `states`.
 const CHANNELS: usize = 100;
-/// How long `states` pays.
+/// Duration of `states`.
 const WATCHED: Duration = Duration::from_secs(5);
-/// What north puts into each payment channel.
+/// North's deposit in each payment channel.
 const OWN: u64 = 1_000_000;
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Until the agents are tried again that do not know each other yet.
+/// Retry delay while the agents are not yet connected.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Two members with payment channels that north has opened.
@@ -32,7 +32,7 @@ struct Two {
     north: Member,
     south: Member,
     ids: Vec<Bytes>,
-    /// Node and ticker of their ordering channel.
+    /// The node and the ticker of the ordering channel.
     _channel: (Members, Member),
 }
 
@@ -52,7 +52,7 @@ impl Two {
         }
     }
 
-    /// How many states there were, in all payment channels.
+    /// Returns the total number of states in all payment channels.
     fn states(&self) -> u64 {
         let version = |id| {
             let newest = self.north.payments().newest(id).expect("it is open");
@@ -80,7 +80,7 @@ async fn open(north: &Member) -> Bytes {
     }
 }
 
-/// Many payments in one payment channel. Its leader is the member that has opened it.
+/// Measures many payments in one payment channel, whose leader is the member that opened it.
 pub(crate) async fn payments() {
     let two = Two::with(1).await;
     let (north, south) = (&two.north, &two.south);
@@ -120,7 +120,8 @@ async fn pay(payer: &Member, id: &Bytes, callers: usize, together: usize) -> Dur
     began.elapsed()
 }
 
-/// One payment after the other in many payment channels, with another one waiting: each state has one or two.
+/// Measures sequential payments in many payment channels, with one more payment queued, so each state has one or two
+/// payments.
 pub(crate) async fn states() {
     let two = Two::with(CHANNELS).await;
     let (before, used) = (two.states(), CpuTimes::of(std::process::id()));

@@ -1,4 +1,4 @@
-//! How soon a guard has a state on its disk that a client publishes.
+//! Measures how soon a guard persists a state that a client publishes.
 
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use super::pair::Pair;
 use super::{channel, per_second, row};
 
 const CHANNELS: u32 = 1000;
-/// Between two states of a payment channel.
+/// Interval between two states of a payment channel.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// In each payment channel.
+/// Number of states per payment channel.
 const STATES: u64 = 50;
-/// For the tasks to be there before the first state is due.
+/// Time for the tasks to start before the first state is due.
 const HEAD_START: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run() {
@@ -33,7 +33,7 @@ pub(crate) async fn run() {
     let clients = join_all((0..CHANNELS).map(|number| client(&guard, &tag, number.into()))).await;
     let first = Instant::now() + HEAD_START;
     let publishing = (0u32..).zip(clients).map(|(place, (states, signed))| {
-        // One after the other, as independent members would.
+        // Stagger the clients, like independent members.
         tokio::spawn(publish(states, signed, first + INTERVAL * place / CHANNELS))
     });
     let done = join_all(publishing).await;
@@ -54,7 +54,7 @@ pub(crate) async fn run() {
     );
 }
 
-/// Has a payment channel guarded. Its states are signed before anything is measured.
+/// Registers a payment channel with the guard, and signs its states before the measurement.
 async fn client(guard: &Watcher, tag: &ChannelTag, number: u64) -> (StatesPub, Vec<Signed>) {
     let keys = [1, 2].map(|seed| AccountKey::from_seed([seed; 32]));
     let pair = Pair::new(tag, keys, number);

@@ -1,4 +1,4 @@
-//! A gRPC codec that takes and gives whole messages as the bytes they are.
+//! A gRPC codec that passes messages through as raw bytes.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use tonic::Status;

@@ -1,7 +1,7 @@
-//! An orderer inside of a test: every envelope becomes a block of its own, and it misbehaves as told.
+//! An in-process fake orderer that puts every envelope in its own block and injects configurable faults.
 //!
-//! It speaks the wire protocol on a port of its own and knows nothing of any client's types. Blocks have right links and
-//! data hashes and no signatures, unless a test [brings](FakeOrderer::start_with_blocks) signed ones.
+//! It serves the wire protocol on its own port and does not depend on any client types. Blocks have correct links and
+//! data hashes but no signatures, unless a test [supplies](FakeOrderer::start_with_blocks) signed blocks.
 
 mod codec;
 mod signed_chain;
@@ -35,42 +35,42 @@ pub use signed_chain::SignedChain;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
-    /// Refuses the envelope of this index on a stream.
+    /// Rejects the envelope at this index of a stream.
     pub refuse_at: Option<u64>,
-    /// Refuses with this status in place of FORBIDDEN, and this text.
+    /// Rejects with this status and text instead of FORBIDDEN.
     pub refuse_with: Option<(i32, &'static str)>,
     /// Breaks a broadcast stream at this index.
     pub break_at: Option<u64>,
-    /// Orders the envelope of this index, and breaks its stream in place of an answer.
+    /// Orders the envelope at this index, then breaks the stream instead of responding.
     pub break_behind: Option<u64>,
-    /// Never answers from this index on.
+    /// Stops responding from this index on.
     pub silent_from: Option<u64>,
-    /// Stops reading for so long before the envelope of this index on a stream.
+    /// Stops reading for this duration before the envelope at this index of a stream.
     pub stall_at: Option<(u64, Duration)>,
     pub answer_twice: bool,
-    /// Acknowledges this envelope (counted over all) without ordering it.
+    /// Acknowledges this envelope (counted across all streams) without ordering it.
     pub lose: Option<u64>,
     pub duplicate: Option<u64>,
-    /// Breaks each deliver stream after so many blocks.
+    /// Breaks each deliver stream after this many blocks.
     pub break_deliver_after: Option<usize>,
-    /// Answers every deliver request with this status.
+    /// Responds to every deliver request with this status.
     pub deliver_status: Option<i32>,
-    /// Has no more blocks than so many, however many the others have.
+    /// Serves at most this many blocks, regardless of the other orderers' heights.
     pub height_max: Option<usize>,
-    /// Answers `NOT_FOUND` to a deliver request that starts with this block.
+    /// Responds with `NOT_FOUND` to a deliver request that starts at this block.
     pub pruned: Option<u64>,
     /// Lacks the blocks from 2 up to this one.
     pub pruned_below: Option<u64>,
 }
 
-/// The server. It goes on until the test's runtime ends.
+/// The server, which runs until the test's runtime shuts down.
 pub struct FakeOrderer {
     faults: Faults,
     /// Empty blocks at the beginning of each chain.
     empty_blocks: u64,
     chains: Arc<Mutex<BTreeMap<String, Arc<Chain>>>>,
     received: AtomicU64,
-    /// Has no consensus: strict deliver requests are answered with `SERVICE_UNAVAILABLE`.
+    /// Simulates a lack of consensus: strict deliver requests get `SERVICE_UNAVAILABLE`.
     pub is_idle: AtomicBool,
     /// Request metadata `x-acknowledge` of broadcast streams.
     pub acknowledge: Mutex<Vec<Option<String>>>,
@@ -78,7 +78,7 @@ pub struct FakeOrderer {
     pub seeks: Mutex<Vec<ChannelHeader>>,
 }
 
-/// Each channel that is named has one.
+/// The blocks of one channel, created on first use.
 #[derive(Default)]
 struct Chain {
     blocks: Mutex<Vec<SealedBlock>>,
@@ -91,14 +91,14 @@ impl Chain {
         let previous = blocks.last().map(|block| *block.hash()).unwrap_or_default();
         let number = BlockNumber(blocks.len() as u64);
         let block = SealedBlock::seal(&protos::block::next(number, &previous, entries)).unwrap();
-        // A field no reader knows: what arrives must still be these bytes.
+        // Append an unknown field, to check that readers preserve the exact bytes.
         let with_unknown = [&block.bytes()[..], &[0xfa, 0x01, 0x01, 0x7f]].concat();
         blocks.push(SealedBlock::from_bytes(with_unknown.into()).unwrap());
         self.height.send_replace(blocks.len());
     }
 }
 
-/// The channel of what names none, and of the short calls below.
+/// The default channel, used by requests that name no channel and by the shorthand methods.
 pub const CHANNEL: &str = "test";
 
 impl FakeOrderer {
@@ -111,7 +111,7 @@ impl FakeOrderer {
         Self::start_with(faults, empty_blocks, Arc::default(), tls).await
     }
 
-    /// Starts another one that has the same chains.
+    /// Starts another orderer that shares this one's chains.
     pub async fn start_beside(&self, faults: Faults) -> (Arc<Self>, SocketAddr) {
         Self::start_with(faults, self.empty_blocks, self.chains.clone(), None).await
     }
@@ -167,12 +167,12 @@ impl FakeOrderer {
         chain.height.send_replace(blocks.len());
     }
 
-    /// Of channel `test`.
+    /// Returns the blocks of channel `test`.
     pub fn blocks(&self) -> Vec<SealedBlock> {
         self.chain(CHANNEL).blocks.lock().clone()
     }
 
-    /// To channel `test`.
+    /// Appends a block to channel `test`.
     pub fn append(&self, entries: Vec<Bytes>) {
         self.chain(CHANNEL).append(entries);
     }
@@ -213,7 +213,7 @@ impl FakeOrderer {
             .await;
     }
 
-    /// One answer; none breaks the stream.
+    /// Returns the response to one envelope, or `None` to break the stream.
     fn order(&self, index: u64, envelope: Bytes) -> Option<BroadcastResponse> {
         if self.faults.break_at == Some(index) {
             return None;
@@ -368,5 +368,5 @@ impl tonic::server::StreamingService<Bytes> for Deliver {
     }
 }
 
-/// The status of a refusal in these tests.
+/// The default status of a rejection.
 pub const FORBIDDEN: i32 = common::Status::Forbidden as i32;

@@ -16,7 +16,7 @@ use protos::wire::common::{
 };
 use protos::{BlockNumber, SealedBlock, block};
 
-/// A chain of four consenters. A clone that grows differently is a fork; under Raft one member can make it.
+/// A chain of four consenters. A clone that grows differently is a fork, which a single member can create under Raft.
 #[derive(Clone)]
 pub struct SignedChain {
     pub blocks: Vec<SealedBlock>,
@@ -28,7 +28,7 @@ pub struct SignedChain {
 impl SignedChain {
     pub const CHANNEL: &str = "bft-four";
 
-    /// The genesis block alone. Its config has no addresses but those of the four `orderers`.
+    /// Creates a chain with only the genesis block, whose config lists only the addresses of the four `orderers`.
     pub fn raft(orderers: &[SocketAddr]) -> Self {
         let mut bft_config = config_of("bft-four");
         let group = orderer_group(&mut bft_config);
@@ -173,7 +173,7 @@ fn config_entry(config: Config, last_update: Option<Envelope>) -> Bytes {
     entry.encode_to_vec().into()
 }
 
-/// Its signature is a placeholder, which no reader of blocks checks.
+/// Builds an envelope with a placeholder signature, which block readers do not verify.
 fn envelope(kind: HeaderType, data: Bytes) -> Envelope {
     let header = ChannelHeader {
         r#type: kind as i32,

@@ -1,12 +1,12 @@
-//! What clients were told is so, nothing appears that nobody sent, and nothing more often than it was sent.
+//! Acknowledgements are true, and no envelope appears in the chain more often than it was sent.
 //!
-//! - An outcome `Ok(n)` (level `committed`) means a place in block n, for good.
-//! - A submission that was taken in (level `accepted`) gets such an outcome, unless the node lost its memory before,
-//!   left the channel, or says that a config dropped it. If the node was told to end first, it is in a block all the
-//!   same. Only configs can be dropped here: no config of a simulation makes an envelope of clients invalid. None is given
-//!   up because it waited too long: faults end long before that.
-//! - Submitting the same envelope again on purpose may put it into a block again; nothing else may. On BFT channels equal
-//!   submissions are one request, which has one place, or more if a dishonest leader wants it so.
+//! - An outcome `Ok(n)` (level `committed`) means that the envelope is permanently in block n.
+//! - An accepted submission (level `accepted`) gets such an outcome, unless the node crashed first, left the channel,
+//!   or reports that a config dropped it. If the node shut down gracefully first, the envelope must still end up in a
+//!   block. Only configs can be dropped here, because no simulated config invalidates a client envelope. No submission
+//!   times out, because faults end long before the timeout.
+//! - Only a deliberate resubmission may put the same envelope into a block again. On BFT channels, equal submissions
+//!   are one request, which appears once unless a Byzantine leader repeats it.
 //!
 //! Source: `docs/spec/behaviour.md` §1.5; the two levels in `docs/architecture.md`.
 
@@ -21,17 +21,17 @@ use protos::{BlockNumber, Envelope};
 use super::Violation;
 use crate::sim::timeline::Run;
 
-/// All that was sent and told.
+/// Records all submissions and their outcomes.
 #[derive(Debug, Default)]
 pub struct Acknowledged {
-    /// How often each was sent, by what identifies it; see [`identity`].
+    /// Number of submissions of each envelope, keyed by [`identity`].
     sent: BTreeMap<Bytes, u64>,
     promises: BTreeMap<(Run, TicketId), Promise>,
-    /// Equal submissions are one request.
+    /// Whether equal submissions count as one request.
     shares_places: bool,
 }
 
-/// A submission that was taken in.
+/// An accepted submission.
 #[derive(Debug)]
 struct Promise {
     identity: Bytes,
@@ -43,30 +43,30 @@ struct Promise {
 enum State {
     Pending,
     InBlock(BlockNumber),
-    /// The node ended in order, and keeps it for its next run.
+    /// The node shut down gracefully and saved the submission for its next run.
     Left,
-    /// It was left, and the run that took it up says that it has ordered it.
+    /// The submission was saved, and the run that resumed it reports it as ordered.
     InSomeBlock,
-    /// It may be in a block or not.
+    /// The submission may or may not be in a block.
     Open,
-    /// It is in no block.
+    /// The submission is not in any block.
     Dropped,
 }
 
-/// How much was sent and told.
+/// Counts of submissions by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Envelopes sent, with repetitions.
+    /// Envelopes sent, including repeats.
     pub sent: u64,
     pub accepted: usize,
-    /// Told their block.
+    /// Submissions acknowledged with a block number.
     pub committed: usize,
-    /// Neither in a block nor excused.
+    /// Submissions that are neither in a block nor allowed to be lost.
     pub pending: usize,
 }
 
 impl Acknowledged {
-    /// That of a BFT channel.
+    /// Creates the checker for a BFT channel.
     pub fn of_requests() -> Self {
         Self {
             shares_places: true,
@@ -74,12 +74,12 @@ impl Acknowledged {
         }
     }
 
-    /// A client sends an envelope; a config is named by its update.
+    /// Records that a client sent an envelope. A config is identified by its update.
     pub fn sent(&mut self, identity: Bytes) {
         *self.sent.entry(identity).or_default() += 1;
     }
 
-    /// A node has taken it in.
+    /// Records that a node accepted a submission.
     pub fn accepted(&mut self, run: Run, ticket: TicketId, kind: SubmissionKind, identity: Bytes) {
         let state = State::Pending;
         self.promises.entry((run, ticket)).or_insert(Promise {
@@ -89,7 +89,7 @@ impl Acknowledged {
         });
     }
 
-    /// A node tells what became of a submission.
+    /// Records the outcome that a node reports for a submission.
     pub fn resolved(&mut self, run: Run, ticket: TicketId, outcome: &Outcome) -> Result<(), Violation> {
         let node = run.node;
         let promise = self.promises.get_mut(&(run, ticket)).ok_or_else(|| {
@@ -117,15 +117,15 @@ impl Acknowledged {
         Ok(())
     }
 
-    /// A run of a node has ended by a crash, or its part in the channel: what is pending there may be lost, and what it
-    /// took up of earlier runs.
+    /// Records that a run crashed or left the channel. Its pending submissions may be lost, including those resumed
+    /// from earlier runs.
     pub fn run_ended(&mut self, run: Run) {
         self.left_is_lost(run.node);
         self.change_all(run, &State::Pending, &State::Open);
     }
 
-    /// A run was told to end, and has with nothing pending but what [`left`](Self::left) was told of: what it took up
-    /// of earlier runs is ordered.
+    /// Records a graceful shutdown with nothing pending except the submissions reported to [`left`](Self::left). All
+    /// submissions resumed from earlier runs are then ordered.
     pub fn run_finished(&mut self, run: Run) {
         for number in 0..run.number {
             let earlier = Run { number, ..run };
@@ -134,12 +134,12 @@ impl Acknowledged {
         self.change_all(run, &State::Pending, &State::Open);
     }
 
-    /// A run ends in order with envelopes pending, its own and earlier ones, which are on record.
+    /// Records a graceful shutdown that saves pending envelopes, both the run's own and those of earlier runs.
     pub fn left(&mut self, run: Run) {
         self.change_all(run, &State::Pending, &State::Left);
     }
 
-    /// What earlier runs of a node have left is not taken up.
+    /// Records that the submissions saved by earlier runs of a node will not be resumed.
     pub fn left_is_lost(&mut self, node: usize) {
         for ((run, _), promise) in &mut self.promises {
             if run.node == node && promise.state == State::Left {
@@ -148,7 +148,7 @@ impl Acknowledged {
         }
     }
 
-    /// A config that was left may be dropped, and nobody is told.
+    /// A saved config may be dropped without notification.
     fn change_all(&mut self, run: Run, from: &State, to: &State) {
         let of_run = (run, TicketId(0))..=(run, TicketId(u64::MAX));
         for (_, promise) in self.promises.range_mut(of_run) {
@@ -159,7 +159,7 @@ impl Acknowledged {
         }
     }
 
-    /// How much was sent and told.
+    /// Returns the counts of submissions by outcome.
     pub fn counts(&self) -> Counts {
         let count = |is: fn(&State) -> bool| {
             self.promises
@@ -175,7 +175,7 @@ impl Acknowledged {
         }
     }
 
-    /// Holds it all against a whole chain.
+    /// Checks all submissions and outcomes against a complete chain.
     pub fn check<'a>(&self, chain: impl Iterator<Item = &'a Block>) -> Result<(), Violation> {
         let mut places: BTreeMap<Bytes, BTreeMap<BlockNumber, u64>> = BTreeMap::new();
         for block in chain.skip(1) {
@@ -208,8 +208,8 @@ impl Acknowledged {
         Ok(())
     }
 
-    /// Each promise of a run takes a place of its own. Those of different nodes may share one: nothing tells whose
-    /// envelope it is.
+    /// Each promise of a run needs its own entry in the chain. Promises of different nodes may share an entry, because
+    /// an envelope does not identify the node.
     fn check_promises(&self, places: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>) -> Result<(), Violation> {
         let mut taken: BTreeMap<_, u64> = BTreeMap::new();
         for ((run, ticket), promise) in &self.promises {
@@ -239,7 +239,7 @@ impl Acknowledged {
         self.check_left(places)
     }
 
-    /// What was left has places beside those that the same node was told of.
+    /// Saved submissions need entries in addition to those that the same node has acknowledged.
     fn check_left(&self, places: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>) -> Result<(), Violation> {
         let mut needed: BTreeMap<_, (u64, bool)> = BTreeMap::new();
         for ((run, _), promise) in &self.promises {
@@ -263,7 +263,7 @@ impl Acknowledged {
     }
 }
 
-/// What identifies an entry: itself, or the update that a config came from, since a leader may wrap that anew.
+/// Returns the identity of an entry: the entry itself or, for a config, its update, because a leader may rewrap it.
 pub fn identity(entry: &Bytes) -> Bytes {
     let is_config = protos::envelope::header_type(entry) == Some(HeaderType::Config as i32);
     let update = is_config.then(|| {
@@ -273,7 +273,7 @@ pub fn identity(entry: &Bytes) -> Bytes {
     update.flatten().unwrap_or_else(|| entry.clone())
 }
 
-/// For messages: the text in an envelope of a simulation.
+/// Returns the text of a simulated envelope, for use in messages.
 fn name(entry: &Bytes) -> String {
     let at = entry.windows(9).position(|window| window == b"envelope ");
     let text = at.map(|at| {
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn each_broken_promise_is_told() {
+    fn every_broken_promise_is_reported() {
         let good = chain(&[&["genesis"], &["a"], &["a", "b"]]);
         let in_block = |number| Ok(BlockNumber(number));
         let all = told(&["a", "a", "b"], &[in_block(1), in_block(2), in_block(2)]);
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_that_was_lost_excuses_what_was_pending() {
+    fn crash_allows_pending_submissions_to_be_lost() {
         let mut told = told(&["a"], &[]);
         assert_eq!(told.counts().pending, 1);
         told.run_ended(RUN);
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_must_be_in_a_block_unless_the_run_that_took_it_up_crashed() {
+    fn saved_submission_must_be_ordered_unless_next_run_crashes() {
         let next = Run { number: 2, ..RUN };
         let with = chain(&[&["genesis"], &["a"]]);
         let without = chain(&[&["genesis"], &["b"]]);
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn an_envelope_of_clients_may_not_be_dropped() {
+    fn client_envelope_must_not_be_dropped() {
         let mut told = told(&["a"], &[]);
         let dropped = Err(TicketError::Dropped { reason: "no".into() });
         assert!(told.resolved(RUN, TicketId(1), &dropped).is_err());

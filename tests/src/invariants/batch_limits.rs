@@ -1,7 +1,7 @@
-//! Blocks keep to the limits in force when they were cut, and a config is alone in its block.
+//! Blocks respect the limits that applied when they were cut, and a config is alone in its block.
 //!
-//! Nothing is cut between a config and its coming into force, so the limits at the cut are those of the newest config
-//! block before. Source: `docs/spec/behaviour.md` §3.
+//! No block is cut between ordering a config and applying it, so the limits are those of the newest preceding config
+//! block. Source: `docs/spec/behaviour.md` §3.
 
 use blockcutter::BatchLimits;
 use prost::Message as _;
@@ -11,7 +11,7 @@ use protos::wire::common::{Block, HeaderType};
 
 use super::Violation;
 
-/// Checks one block of normal envelopes against the limits that were in force.
+/// Checks one block of normal envelopes against the limits that applied to it.
 pub fn check(block: &Block, limits: &BatchLimits) -> Result<(), Violation> {
     let number = block.header.as_ref().map_or(0, |header| header.number);
     let entries = block.data.as_ref().map(|data| &data.data[..]).unwrap_or_default();
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_many_envelopes_and_too_many_bytes_are_told() {
+    fn excess_envelopes_and_bytes_are_reported() {
         let entry = || {
             let envelope = common::Envelope {
                 payload: vec![1; 40].into(),

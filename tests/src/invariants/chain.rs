@@ -1,4 +1,5 @@
-//! The header chain is unbroken, data hashes are right, and the config sequence rises by one with each config block.
+//! The header chain is unbroken, data hashes are correct, and the config sequence increases by one with each config
+//! block.
 //!
 //! Source: `docs/spec/rules.md` §1 and §2, §7 for sequences.
 
@@ -45,7 +46,7 @@ mod tests {
     use crate::sim::material::Material;
 
     #[test]
-    fn a_block_that_does_not_link_breaks_the_chain() {
+    fn unlinked_block_breaks_the_chain() {
         let entry = || vec![Material::get().envelopes[0].clone()];
         let first = next(BlockNumber(0), &[0; 32], entry());
         let second = next(BlockNumber(1), &[1; 32], entry());

@@ -1,6 +1,6 @@
-//! Persisted >= committed >= written: a block is written to a ledger only when it lies synced on the disks of a quorum.
+//! Persisted >= committed >= written: a block is written to a ledger only after it is synced on a quorum of disks.
 //!
-//! Source: the crash order of `docs/architecture.md`; leader completeness of raft, as far as disks have to do with it.
+//! Source: the crash order in `docs/architecture.md`, and the storage part of Raft's leader completeness.
 
 use std::collections::BTreeMap;
 
@@ -10,30 +10,30 @@ use protos::{BlockNumber, Height, SealedBlock};
 
 use super::Violation;
 
-/// The block that a log entry stands for, if it does.
+/// Returns the block that a log entry represents, if any.
 pub type BlockOf = fn(&LogEntry) -> Option<(BlockNumber, Hash)>;
 
-/// What lies synced on each disk.
+/// Tracks the synced contents of each disk.
 #[derive(Debug)]
 pub struct DurableFirst {
     disks: Vec<Disk>,
     block_of: BlockOf,
-    /// Blocks below it were found on the disks of a quorum once.
+    /// All blocks below this height have been seen on a quorum of disks.
     committed: Height,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
-    /// Blocks in the log, by their entries' places.
+    /// Blocks in the log, by entry index.
     entries: BTreeMap<u64, (BlockNumber, Hash)>,
-    /// Blocks in the ledger, or behind a checkpoint.
+    /// Height of the blocks in the ledger or covered by a checkpoint.
     height: Height,
-    /// It may have held anything before.
+    /// A wiped disk may previously have held any block.
     was_wiped: bool,
 }
 
 impl DurableFirst {
-    /// Of this many nodes, whose ledgers hold the genesis block, and whose logs hold blocks.
+    /// Creates a checker for this many nodes, whose ledgers contain the genesis block and whose log entries are blocks.
     pub fn new(nodes: usize) -> Self {
         Self::with(nodes, |entry| {
             let block = SealedBlock::from_bytes(entry.data.clone()).ok()?;
@@ -41,7 +41,7 @@ impl DurableFirst {
         })
     }
 
-    /// The same where the logs hold something else that stands for blocks.
+    /// Like [`new`](Self::new), for logs whose entries represent blocks in another form.
     pub fn with(nodes: usize, block_of: BlockOf) -> Self {
         Self {
             disks: vec![Disk::default(); nodes],
@@ -50,7 +50,7 @@ impl DurableFirst {
         }
     }
 
-    /// `node` has synced these writes to its log.
+    /// Records that `node` has synced these writes to its log.
     pub fn synced(&mut self, node: usize, writes: &[LogWrite]) {
         let disk = &mut self.disks[node];
         for write in writes {
@@ -67,7 +67,7 @@ impl DurableFirst {
         }
     }
 
-    /// `node` has found this on its disk when it started.
+    /// Records the state that `node` found on its disk at startup.
     pub fn reopened(&mut self, node: usize, state: &LogState, ledger: Height) {
         let was_wiped = self.disks[node].was_wiped;
         let checkpoint = state
@@ -89,12 +89,12 @@ impl DurableFirst {
         disk.height = disk.height.max(height);
     }
 
-    /// `node` has lost what was on its disk.
+    /// Records that `node` has lost the contents of its disk.
     pub fn wiped(&mut self, node: usize) {
         self.disks[node].was_wiped = true;
     }
 
-    /// `node` is about to write a block to its ledger, which should lie on so many disks.
+    /// Checks that a block that `node` is about to write to its ledger is on a quorum of disks.
     pub fn writes(
         &mut self,
         node: usize,
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_on_too_few_disks_is_told() {
+    fn block_on_too_few_disks_is_reported() {
         let block =
             SealedBlock::seal(&next(BlockNumber(1), &[0; 32], vec![Bytes::from_static(b"x")])).unwrap();
         let entry = LogEntry {

@@ -1,18 +1,19 @@
-//! What must hold in a cluster, whatever happens: one property a file, with its source.
+//! Cluster invariants. Each file has one property and names its source.
 //!
 //! | file | property |
 //! |---|---|
-//! | [`no_fork`] | no two nodes differ in header, data or consenter metadata at a number |
-//! | [`chain`] | header chain unbroken, data hashes right, config sequence never falls |
-//! | [`batch_limits`] | blocks within the limits in force at the cut, a config alone |
+//! | [`no_fork`] | all nodes have the same header, data and consenter metadata for each block number |
+//! | [`chain`] | the header chain is unbroken, data hashes are correct, the config sequence never decreases |
+//! | [`batch_limits`] | blocks respect the limits at the time of the cut, and a config is alone in its block |
 //! | [`durable_first`] | persisted >= committed >= written |
 //! | [`one_leader`] | at most one leader per term |
-//! | [`same_voters`] | all have the same voters after the same entry |
+//! | [`same_voters`] | all members have the same voters after the same entry |
 //! | [`votes`] | a node that lost its log does not vote |
-//! | [`mod@bft`] | what holds on BFT channels besides |
-//! | [`acknowledged`] | what clients were told is so; nothing appears that nobody sent, or more often than sent |
+//! | [`mod@bft`] | additional invariants of BFT channels |
+//! | [`acknowledged`] | acknowledgements are true, and no envelope appears more often than it was sent |
 //!
-//! Each says in words what is wrong, beginning with its own name. They see what nodes did, and decide by that alone.
+//! Each checker describes a violation in a message that begins with its own name. Checkers rely only on the observed
+//! actions of the nodes.
 
 pub mod acknowledged;
 pub mod batch_limits;
@@ -24,5 +25,5 @@ pub mod one_leader;
 pub mod same_voters;
 pub mod votes;
 
-/// What is wrong: the property's name, and the facts.
+/// Description of a violation: the property's name, followed by the details.
 pub type Violation = String;

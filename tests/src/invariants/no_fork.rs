@@ -1,6 +1,6 @@
-//! No two nodes differ in header, data or consenter metadata at a number.
+//! All nodes have the same header, data and consenter metadata for each block number.
 //!
-//! Source: state machine safety of raft; `docs/spec/wire.md` §8 for the metadata.
+//! Source: Raft's state machine safety, and `docs/spec/wire.md` §8 for the metadata.
 
 use protos::BlockNumber;
 use protos::block::{Hash, header_hash, orderer_metadata};
@@ -8,14 +8,14 @@ use protos::wire::common::Block;
 
 use super::Violation;
 
-/// The chain as the first node wrote each block of it.
+/// The first version of each block that any node wrote.
 #[derive(Debug, Default)]
 pub struct NoFork(Vec<Written>);
 
-/// A block, and who wrote it first.
+/// A block and the node that wrote it first.
 #[derive(Debug)]
 pub struct Written {
-    /// With data and metadata.
+    /// The full block, with data and metadata.
     pub block: Block,
     hash: Hash,
     node: usize,
@@ -33,7 +33,7 @@ impl NoFork {
             return Ok(());
         }
         let known = self.0.get(number).ok_or_else(|| {
-            format!("no_fork: node {node} wrote block {number}, and nobody the one before it")
+            format!("no_fork: node {node} wrote block {number}, but no node wrote its predecessor")
         })?;
         let differs = |what| {
             let first = known.node;
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_block_at_a_number_is_a_fork() {
+    fn different_block_with_same_number_is_a_fork() {
         let block = |text: &'static str| {
             next(
                 BlockNumber(0),

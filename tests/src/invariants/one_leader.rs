@@ -1,4 +1,4 @@
-//! At most one leader per term. Source: election safety of raft.
+//! At most one leader per term. Source: Raft's election safety.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use protos::ConsenterId;
 
 use super::Violation;
 
-/// Who was seen to lead in each term, by anybody.
+/// The leader of each term, and the first node that observed it.
 #[derive(Debug, Default)]
 pub struct OneLeader(BTreeMap<u64, (ConsenterId, usize)>);
 
 impl OneLeader {
-    /// `node` takes `leader` for the leader of `term`.
+    /// Records that `node` considers `leader` the leader of `term`.
     pub fn seen(&mut self, node: usize, term: u64, leader: ConsenterId) -> Result<(), Violation> {
         let (known, first) = *self.0.entry(term).or_insert((leader, node));
         if known == leader {
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_leaders_of_a_term_are_told() {
+    fn two_leaders_in_one_term_are_reported() {
         let mut seen = OneLeader::default();
         seen.seen(0, 2, ConsenterId(1)).unwrap();
         seen.seen(1, 3, ConsenterId(2)).unwrap();

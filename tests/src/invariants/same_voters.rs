@@ -1,4 +1,4 @@
-//! All members have the same voters after the same entry. Source: membership changes of raft are entries of its log.
+//! All members have the same voters after the same entry. Source: Raft's membership changes are log entries.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use protos::ConsenterId;
 
 use super::Violation;
 
-/// Who votes after an entry, as somebody had it first.
+/// The voters after each entry, and the first node that reported them.
 #[derive(Debug, Default)]
 pub struct SameVoters(BTreeMap<u64, (Vec<ConsenterId>, usize)>);
 
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_voters_after_an_entry_are_told() {
+    fn different_voters_after_an_entry_are_reported() {
         let (one, two) = (ConsenterId(1), ConsenterId(2));
         let mut voters = SameVoters::default();
         voters.has(0, 5, &[one, two]).unwrap();

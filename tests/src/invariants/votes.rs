@@ -1,9 +1,9 @@
 //! A member votes once in a term, and a node that lost its log does not vote.
 //!
-//! The first is what election safety of raft stands on. As to the second:
-//! With the record of who it is still there, it says nothing that binds it, until it has another raft id. Without, it
-//! grants no vote before it has anything of the leader's log again, unless the members are even in number, where its
-//! vote alone cannot undo anything. Source: ADR 017.
+//! Raft's election safety depends on the first property. For the second, there are two cases. If the node still has its
+//! identity record, it sends no binding message until it has a new Raft ID. Otherwise, it grants no vote until it has
+//! received part of the leader's log, unless the number of members is even, in which case its vote alone cannot undo
+//! anything. Source: ADR 017.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,19 @@ use protos::wire::raftpb::{self, MessageType};
 
 use super::Violation;
 
-/// Votes that were given, and the nodes that lost their logs.
+/// The votes cast, and the nodes that lost their logs.
 #[derive(Debug, Default)]
 pub struct Votes {
-    /// To whom each member gave its vote in each term.
+    /// The candidate that each member voted for in each term.
     given: BTreeMap<(ConsenterId, u64), ConsenterId>,
     losses: BTreeMap<usize, Loss>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Loss {
-    /// It knows as whom it has taken part, and must not any more.
+    /// The node knows its former ID and must no longer vote under it.
     Known(ConsenterId),
-    /// It was this one, knows nothing, and has no entry of a leader yet.
+    /// The node had this ID but does not know it, and has no entry from a leader yet.
     Unknown(ConsenterId),
 }
 
@@ -35,7 +35,8 @@ impl Votes {
         self.losses.insert(node, Loss::Known(id));
     }
 
-    /// `node`, which was `id`, has lost everything: what it promised is forgotten (ADR 017 says what remains of that).
+    /// Records that `node`, formerly `id`, has lost everything, including its promises. ADR 017 describes the remaining
+    /// guarantees.
     pub fn lost_all(&mut self, node: usize, id: ConsenterId) {
         self.given.retain(|(voter, _), _| *voter != id);
         self.losses.insert(node, Loss::Unknown(id));
@@ -48,7 +49,7 @@ impl Votes {
         }
     }
 
-    /// `node`, as `id` of so many members, sends a raft message; answers whether it gives a vote.
+    /// Records a Raft message that `node` sends as `id`, given the number of members. Returns whether it is a vote.
     pub fn sent(
         &mut self,
         node: usize,
@@ -90,7 +91,7 @@ impl Votes {
     }
 }
 
-/// For whom `id` votes with this message.
+/// Returns the candidate that `id` votes for with this message.
 fn vote_of(id: ConsenterId, message: &raftpb::Message) -> Option<ConsenterId> {
     match message.r#type() {
         MessageType::Vote => Some(id),
@@ -112,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_vote_in_a_term_is_told() {
+    fn second_vote_in_a_term_is_reported() {
         let vote = |to, term| {
             let mut message = raftpb::Message::default();
             message.set_type(MessageType::VoteResp);
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_log_binds_until_there_is_another() {
+    fn lost_log_forbids_votes_until_replaced() {
         let (vote, one) = (message(MessageType::VoteResp), ConsenterId(1));
         let mut votes = Votes::default();
         votes.sent(0, one, 3, &vote).unwrap();

@@ -1,8 +1,9 @@
-//! Throw-away authorities, their certificates, and TLS clients that show them, for tests of listeners.
+//! Disposable CAs, their certificates, and TLS clients that present them, for listener tests.
 //!
-//! [`Authority`] issues a [`Pair`]; [`Files`] lays it down where settings name it; [`client`] and [`greet`] call a listener.
+//! [`Authority`] issues a [`Pair`], [`Files`] writes it to the paths in the settings, and [`client`] and [`greet`]
+//! connect to a listener.
 //!
-//! Not here: identities of channels' members (`client::crypto`), and anything that a program needs while it runs.
+//! This crate does not cover the identities of channel members (`client::crypto`) or anything needed in production.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -35,22 +36,22 @@ pub struct Authority {
 #[derive(Clone)]
 pub struct Pair {
     pub certificate: String,
-    /// Its private key, PKCS#8.
+    /// The private key, in PKCS#8.
     pub key: String,
 }
 
 impl Authority {
-    /// One of this name; everything it issues has a P-256 key.
+    /// Creates a CA with this name that issues P-256 certificates.
     pub fn new(name: &str) -> Self {
         Self::with(name, &rcgen::PKCS_ECDSA_P256_SHA256)
     }
 
-    /// Everything it issues has a key of the same algorithm.
+    /// Creates a CA whose own key and issued keys use `algorithm`.
     pub fn with(name: &str, algorithm: &'static SignatureAlgorithm) -> Self {
         Self::of_key(name, KeyPair::generate_for(algorithm).expect("a key"), algorithm)
     }
 
-    /// Of this name and P-256 key, whatever they were made for.
+    /// Creates a CA from a name and an existing P-256 key.
     pub fn of(name: &str, key: &str) -> Self {
         let key = KeyPair::from_pem(key).expect("a key");
         Self::of_key(name, key, &rcgen::PKCS_ECDSA_P256_SHA256)
@@ -70,35 +71,35 @@ impl Authority {
         self.issuer.pem()
     }
 
-    /// A pair for both server and client, valid now.
+    /// Issues a currently valid pair for both server and client use.
     pub fn issue(&self, name: &str) -> Pair {
         self.issue_between(name, 2020, 2090)
     }
 
-    /// Another certificate for the key of `pair`.
+    /// Issues a new certificate for the key of `pair`.
     pub fn renew(&self, name: &str, pair: &Pair) -> Pair {
         let key = KeyPair::from_pem(&pair.key).expect("a key");
         self.certify(name, &key, (2021, 2090))
     }
 
-    /// As [`issue`](Self::issue), valid from the first day of one year to the first day of another.
+    /// Like [`issue`](Self::issue), valid from 1 January of year `from` to 1 January of year `to`.
     pub fn issue_between(&self, name: &str, from: i32, to: i32) -> Pair {
         let key = KeyPair::generate_for(self.algorithm).expect("a key");
         self.certify(name, &key, (from, to))
     }
 
-    /// A pair whose certificate is of X.509 version 1, which has no extensions. For P-256 keys.
+    /// Issues a pair with an X.509 version 1 certificate, which has no extensions. Supports P-256 keys only.
     pub fn issue_version_1(&self, name: &str) -> Pair {
         self.in_version_1(&self.issue(name))
     }
 
-    /// The same pair with a certificate of X.509 version 1.
+    /// Reissues `pair` with an X.509 version 1 certificate.
     pub fn in_version_1(&self, pair: &Pair) -> Pair {
         const ECDSA_WITH_SHA256: &[u8] = b"\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02";
         let der = pair.der();
         let (_, parsed) = X509Certificate::from_der(&der).expect("a certificate");
         let signed = parsed.tbs_certificate.as_ref();
-        // Version first, and extensions last, are what the older version does not have.
+        // Version 1 has neither the leading version field nor the trailing extensions.
         let version = b"\xa0\x03\x02\x01\x02";
         let begin = signed
             .windows(5)
@@ -137,7 +138,7 @@ impl Authority {
     }
 }
 
-/// A pair whose certificate no authority has issued and which says that it is one, as `openssl req -x509` makes them.
+/// Creates a pair with a self-signed CA certificate, as `openssl req -x509` does.
 pub fn self_signed(name: &str) -> Pair {
     let key = KeyPair::generate().expect("a key");
     let mut params = named(name);
@@ -148,7 +149,7 @@ pub fn self_signed(name: &str) -> Pair {
     }
 }
 
-/// For a node on this machine.
+/// Returns certificate parameters for a node on localhost.
 fn named(name: &str) -> CertificateParams {
     let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
     let mut params = CertificateParams::new(hosts).expect("names");
@@ -168,7 +169,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// Files of this pair in a folder of their own, which goes with the value.
+    /// Writes the pair to a temporary folder, which is deleted on drop.
     pub fn new(pair: &Pair) -> Self {
         let files = Self {
             folder: tempfile::tempdir().expect("a folder"),
@@ -187,13 +188,13 @@ impl Files {
         file
     }
 
-    /// Puts another certificate and key in their place.
+    /// Replaces the certificate and the key.
     pub fn replace(&self, pair: &Pair) {
         self.write("server.crt", &pair.certificate);
         self.write("server.key", &pair.key);
     }
 
-    /// Settings over these files; `roots` are PEM texts of client root CAs.
+    /// Returns TLS settings for these files. `roots` are the client root CAs, in PEM.
     pub fn settings(&self, client_auth_required: bool, roots: &[String]) -> ServerTls {
         let root_file = |(at, pem): (usize, &String)| self.write(&format!("client-ca-{at}.crt"), pem);
         ServerTls {
@@ -207,12 +208,12 @@ impl Files {
     }
 }
 
-/// A client that trusts `authority` and shows `pair` whatever the server hints at.
+/// Creates a client that trusts `authority` and presents `pair` regardless of the server's CA hints.
 pub fn client(authority: &Authority, pair: Option<&Pair>) -> TlsConnector {
     client_speaking(rustls::DEFAULT_VERSIONS, authority, pair)
 }
 
-/// The same with these versions of TLS.
+/// Like [`client`], restricted to these TLS versions.
 pub fn client_speaking(
     versions: &[&'static SupportedProtocolVersion],
     authority: &Authority,
@@ -239,7 +240,7 @@ pub fn client_speaking(
     TlsConnector::from(Arc::new(config))
 }
 
-/// Connects and waits for the server's first byte: in TLS 1.3 a client learns only then that it was refused.
+/// Connects and waits for the server's first byte, because a TLS 1.3 client only then learns of a rejection.
 pub async fn greet(connector: &TlsConnector, to: SocketAddr) -> std::io::Result<TlsStream<TcpStream>> {
     let tcp = TcpStream::connect(to).await?;
     let name = ServerName::try_from("localhost").expect("a name");

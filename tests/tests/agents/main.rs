@@ -1,12 +1,12 @@
-//! Members of a channel, with real nodes and agents: `cargo suite agents [WORD]`.
+//! Tests of channel members, with real nodes and agents: `cargo suite agents [WORD]`.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `payments` | money, payment channels, and members that disagree, cheat or are off |
-//! | `api` | agents as processes, killed again and again while they pay each other |
-//! | `relay` | service paid by use: its miner, its nodes and the server behind it are killed, and somebody forges requests |
+//! | `payments` | funds, payment channels, and members that diverge, cheat or are offline |
+//! | `api` | agent processes that are killed repeatedly while they pay each other |
+//! | `relay` | metered service with a killed miner, nodes and backend, and with forged requests |
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 mod api;

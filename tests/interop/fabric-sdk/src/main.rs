@@ -1,7 +1,7 @@
 //! Drives a node with the crate `fabric-sdk`: channels through its `osnadmin`, envelopes and blocks through its orderer
 //! client, a config update that it computes and signs itself, and the operations service.
 //!
-//! Everything comes from the environment, as the script `fabric-sdk.sh` sets it. A check that fails ends the program.
+//! All settings come from the environment, as set by `fabric-sdk.sh`. The program exits at the first failed check.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use fabric_sdk::operations::{OperationsClient, OperationsClientBuilder};
 use fabric_sdk::osnadmin::{OsnadminClient, OsnadminClientBuilder};
 use fabric_sdk::prelude::Message;
 
-/// Attempts, a second apart, while nobody leads the fresh channel.
+/// Number of attempts, one second apart, while the new channel has no leader.
 const ATTEMPTS_MAX: usize = 60;
 
 struct Checks(usize);
@@ -62,7 +62,7 @@ fn osnadmin() -> OsnadminClient {
         .expect("a client of the admin listener")
 }
 
-/// Its list is strict: it takes an absent field or `[]`, and fails on null (docs/spec/dropin.md §3).
+/// The crate parses the list strictly: it accepts an absent field or `[]`, but not null (docs/spec/dropin.md §3).
 async fn join(admin: &OsnadminClient, channel: &str, checks: &mut Checks) {
     let empty = admin.list_channels().await.expect("the list of a node without channels");
     checks.that(empty.channels.is_empty() && empty.system_channel.is_none(), "no channel yet");
@@ -108,8 +108,8 @@ fn only_file(folder: &Path) -> Vec<u8> {
     fs::read(file.path()).expect("a file that can be read")
 }
 
-/// An application's envelope. The crate makes none for an orderer (its clients go through a peer's gateway), so it is put
-/// together here from the crate's messages and signed by the crate.
+/// Builds an application envelope from the crate's messages and signs it with the crate. The crate has no builder for
+/// this, because its clients use a peer's gateway.
 fn transaction(channel: &str, nonce: u8, data: &[u8]) -> Envelope {
     let creator = SerializedIdentity {
         mspid: variable("USER_MSP_ID"),
@@ -148,7 +148,7 @@ async fn submit(orderer: &OrdererClient, envelope: &Envelope) {
             Err(error) => panic!("check failed: the envelope is refused: {error}"),
         }
     }
-    panic!("check failed: nobody led the channel within {ATTEMPTS_MAX} s");
+    panic!("check failed: the channel had no leader within {ATTEMPTS_MAX} s");
 }
 
 async fn order(orderer: &OrdererClient, channel: &str, checks: &mut Checks) {
@@ -192,7 +192,7 @@ fn config_of(block: &Block) -> Config {
     config.config.expect("a config")
 }
 
-/// Anchor peers: computed, signed and sent by the crate.
+/// Updates the anchor peers. The crate computes, signs and sends the update.
 async fn update(orderer: &OrdererClient, channel: &str, checks: &mut Checks) {
     let oldest = orderer.fetch_block(channel, BlockPosition::Oldest).await.expect("the oldest block");
     let original = config_of(&oldest);
@@ -214,7 +214,7 @@ async fn update(orderer: &OrdererClient, channel: &str, checks: &mut Checks) {
     configtx::add_signature(&mut signed, &admin);
     let envelope = configtx::build_config_update_transaction(&admin, &signed).expect("an envelope");
     submit(orderer, &envelope).await;
-    // The newest block is the config's once it has been written.
+    // Once the config block is written, it is the newest block.
     for _ in 0..ATTEMPTS_MAX {
         let newest = orderer.fetch_block(channel, BlockPosition::Newest).await.expect("the newest block");
         let is_config = newest.data.as_ref().is_some_and(|data| data.data.len() == 1);
@@ -231,10 +231,10 @@ async fn update(orderer: &OrdererClient, channel: &str, checks: &mut Checks) {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    panic!("check failed: the update is in no block");
+    panic!("check failed: the update was not ordered");
 }
 
-/// Versions rise where something changed; everything else is what the crate computed.
+/// Returns the expected config: the crate's result, with incremented versions for the changed elements.
 fn expected(changed: &Config, in_force: &Config) -> Option<fabric_sdk::fabric::common::ConfigGroup> {
     let mut group = changed.channel_group.clone()?;
     let org = variable("USER_ORG");

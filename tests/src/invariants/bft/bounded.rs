@@ -1,4 +1,5 @@
-//! What a member keeps has bounds, whatever another one sends: after many messages, hardly anything is left of as many more.
+//! A member's memory is bounded regardless of its peers' messages: after many messages, a further batch of the same
+//! size adds almost nothing.
 //!
 //! Source: `docs/spec/bft.md` §8 no. 5.
 
@@ -6,13 +7,13 @@ use std::fmt::{self, Debug, Write};
 
 use crate::invariants::Violation;
 
-/// So much of what comes then may still be kept: bounds are not reached at once.
+/// Percentage of the further messages that may be retained, because bounds are reached gradually.
 const KEPT_PERCENT: usize = 10;
 
-/// How much there is in a core: the length of its debug output.
+/// Estimates the size of a core by the length of its debug output.
 pub fn size(core: &impl Debug) -> usize {
     let mut counter = Counter(0);
-    // It never fails.
+    // Writing to the counter never fails.
     let _ = write!(counter, "{core:?}");
     counter.0
 }
@@ -26,13 +27,14 @@ impl Write for Counter {
     }
 }
 
-/// Compares the sizes before and after messages of so many bytes.
+/// Compares the sizes before and after messages that total `bytes` bytes.
 pub fn check(node: usize, before: usize, after: usize, bytes: usize) -> Result<(), Violation> {
     if after <= before + bytes / 100 * KEPT_PERCENT {
         return Ok(());
     }
     Err(format!(
-        "bounded: node {node} goes on growing under the messages of one member, from {before} to {after} with {bytes} bytes"
+        "bounded: node {node} keeps growing with the messages of one member, from {before} to {after} after \
+         {bytes} bytes"
     ))
 }
 
@@ -41,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_grows_is_told() {
+    fn unbounded_growth_is_reported() {
         let kept = |count| size(&vec![7_u8; count]);
         assert_eq!(check(1, kept(1000), kept(1010), 1000), Ok(()));
         assert!(check(1, kept(1000), kept(1100), 1000).is_err());

@@ -1,8 +1,7 @@
-//! A member votes for one proposal of a view and sequence, crashes included, and for none of a view that it has left.
+//! A member votes for one proposal per view and sequence, even across crashes, and never in a view that it has left.
 //!
-//! Where a new view makes members finish a proposal, their Commits name the view of that proposal, and count in the new one, as their
-//! nonces say.
-//! Source: `docs/spec/bft.md` §3.5, §3.8, §3.11.
+//! When a new view makes members finish a proposal, their Commits name the proposal's view but count in the new view,
+//! as their nonces indicate. Source: `docs/spec/bft.md` §3.5, §3.8, §3.11.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -18,7 +17,7 @@ use protos::wire::smartbftprotos::{Commit, ViewData};
 
 use crate::invariants::Violation;
 
-/// What honest members have voted for.
+/// The votes of the honest members.
 #[derive(Debug, Default)]
 pub struct OneVote {
     votes: BTreeMap<(usize, Kind, u64, u64), String>,
@@ -37,7 +36,7 @@ enum Kind {
 }
 
 impl OneVote {
-    /// `node` sends a message; answers whether it is a vote.
+    /// Records a message sent by `node`. Returns whether it is a vote.
     pub fn sent(&mut self, node: usize, content: &Content) -> Result<bool, Violation> {
         match content {
             Content::Prepare(prepare) => {
@@ -67,8 +66,9 @@ impl OneVote {
         }
     }
 
-    /// `node` has lost its log and its blocks, and joins the channel with the genesis block. It cannot tell that from a first
-    /// join, so it counts towards f until it has [fetched](Self::fetched) a block with one of its earlier signatures.
+    /// Records that `node` lost its log and its blocks and rejoins with the genesis block. The node cannot distinguish
+    /// this from a first join, so it counts towards f until it has [fetched](Self::fetched) a block with one of its
+    /// earlier signatures.
     pub fn lost_all(&mut self, node: usize) {
         let earlier = Self {
             votes: self
@@ -82,7 +82,8 @@ impl OneVote {
         self.forgotten.insert(node, earlier);
     }
 
-    /// Member `node` has fetched a block. If it signed that before it lost its disk, its earlier votes bind it again.
+    /// Records that `node` fetched a block. If the node signed the block before it lost its disk, its earlier votes are
+    /// binding again.
     pub fn fetched(&mut self, node: usize, block: &Block) {
         let Entry::Occupied(earlier) = self.forgotten.entry(node) else {
             return;
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_vote_and_one_in_a_former_view_are_told() {
+    fn double_vote_and_stale_view_vote_are_reported() {
         let mut votes = OneVote::default();
         assert_eq!(votes.sent(0, &prepare(1, "a")), Ok(true));
         assert_eq!(votes.sent(0, &prepare(1, "a")), Ok(true));

@@ -1,7 +1,7 @@
-//! No request twice in one proposal, and no honest leader proposes what it knows to be in a block.
+//! No proposal repeats a request, and no honest leader proposes a request that it knows to be in a block.
 //!
-//! It knows what was in the blocks that it has got since its start. Traitors may propose such requests, and no vote is refused for that.
-//! Source: `docs/spec/bft.md` §3.2, §3.4.
+//! A leader knows the requests in the blocks that it has received since its start. Byzantine leaders may propose such
+//! requests, and members still vote for them. Source: `docs/spec/bft.md` §3.2, §3.4.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,19 +10,19 @@ use consensus::bft::request::RequestId;
 use crate::invariants::Violation;
 use crate::sim::timeline::Run;
 
-/// The requests in the blocks that each run of a node has got.
+/// The requests in the blocks that each run of a node has received.
 #[derive(Debug, Default)]
 pub struct Requests(BTreeMap<Run, BTreeSet<RequestId>>);
 
 impl Requests {
-    /// A run has a new block.
+    /// Records a new block of a run.
     pub fn written(&mut self, run: Run, requests: &[RequestId]) -> Result<(), Violation> {
         once(requests).map_err(|error| format!("requests: node {} takes a block with {error}", run.node))?;
         self.0.entry(run).or_default().extend(requests);
         Ok(())
     }
 
-    /// An honest leader proposes these.
+    /// Checks the requests that an honest leader proposes.
     pub fn proposed(&self, run: Run, requests: &[RequestId]) -> Result<(), Violation> {
         let node = run.node;
         once(requests).map_err(|error| format!("requests: node {node} proposes {error}"))?;
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_that_comes_again_is_told() {
+    fn repeated_request_is_reported() {
         let run = |number| Run { node: 2, number };
         let request = |byte| RequestId {
             client: [1; 32],

@@ -1,4 +1,4 @@
-//! A block has a quorum of valid signatures of the members before it: those that it is stored with.
+//! A block is stored with valid signatures from a quorum of the preceding config's members.
 //!
 //! Source: `docs/spec/bft.md` §3.5.
 
@@ -10,11 +10,11 @@ use protos::wire::common::Block;
 
 use crate::invariants::Violation;
 
-/// Checks a block under the config before it.
+/// Checks a block against the preceding config.
 pub fn check(block: &Block, config: &BftConfig, keys: &dyn Keys) -> Result<(), Violation> {
     let number = block.header.as_ref().map_or(0, |header| header.number);
     let decision = Decision::of_block(block, config.sequence)
-        .map_err(|error| format!("signed: block {number} is no decision: {error}"))?;
+        .map_err(|error| format!("signed: block {number} is not a decision: {error}"))?;
     let (valid, quorum) = (distinct_valid(&decision, config, keys), config.quorum());
     if valid < quorum {
         return Err(format!(

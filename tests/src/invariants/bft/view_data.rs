@@ -1,5 +1,5 @@
-//! Every honest leader at the same height accepts every honest member's view data, whether either was restarted, has fetched
-//! blocks, or neither.
+//! Every honest leader at the same height accepts every honest member's view data, even if either has restarted or
+//! fetched blocks.
 //!
 //! Source: `docs/spec/bft.md` §3.8.
 
@@ -15,14 +15,14 @@ use crate::invariants::Violation;
 /// An honest member that might lead.
 pub struct Leader<'a> {
     pub node: usize,
-    /// Its last decision, as it would rebuild it from its ledger.
+    /// The member's last decision, as it would be rebuilt from its ledger.
     pub own: &'a Decision,
     pub config: &'a BftConfig,
     pub keys: &'a dyn Keys,
 }
 
 impl Leader<'_> {
-    /// Judges what an honest member at the same height has sent.
+    /// Validates the view data of an honest member at the same height.
     pub fn accepts(
         &self,
         signed: &SignedViewData,
@@ -38,11 +38,12 @@ impl Leader<'_> {
         match judge_view_data(signed, sender, data.next_view, own, config, *keys) {
             ViewDataVerdict::Counts(_) => Ok(()),
             ViewDataVerdict::Refused(reason) => Err(format!(
-                "view_data: node {node} refuses that of member {sender} for view {}: {reason}",
+                "view_data: node {node} rejects the view data of member {sender} for view {}: {reason}",
                 data.next_view
             )),
             ViewDataVerdict::BringsDecision(_) => Err(format!(
-                "view_data: node {node} takes the last decision of member {sender}, its own, for the next one"
+                "view_data: node {node} mistakes the last decision of member {sender}, which equals its own, \
+                 for the next decision"
             )),
         }
     }

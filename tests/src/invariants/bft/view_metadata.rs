@@ -1,13 +1,14 @@
-//! Sequence, view and decisions in the blocks' metadata go on without gaps.
+//! Sequence, view and decision count in the block metadata advance without gaps.
 //!
-//! Source: `docs/spec/bft.md` §1.4. The channels of a simulation are BFT from their first block on, so the sequence is the number.
+//! Source: `docs/spec/bft.md` §1.4. Simulated channels use BFT from their first block, so the sequence equals the block
+//! number.
 
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::ViewMetadata;
 
 use crate::invariants::Violation;
 
-/// Checks the metadata of a block and of the one before it.
+/// Checks the metadata of a block against that of its predecessor.
 pub fn check(block: &Block, before: &ViewMetadata, own: &ViewMetadata) -> Result<(), Violation> {
     let number = block.header.as_ref().map_or(0, |header| header.number);
     let decisions = if own.view_id == before.view_id && before.latest_sequence > 0 {
@@ -25,7 +26,7 @@ pub fn check(block: &Block, before: &ViewMetadata, own: &ViewMetadata) -> Result
         return Ok(());
     }
     Err(format!(
-        "view_metadata: block {number} has {own:?} behind {before:?}"
+        "view_metadata: block {number} has {own:?} after {before:?}"
     ))
 }
 
@@ -36,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gaps_are_told() {
+    fn gaps_are_reported() {
         let metadata = |view_id, latest_sequence, decisions_in_view| ViewMetadata {
             view_id,
             latest_sequence,

@@ -1,4 +1,4 @@
-//! A backup that is taken while payments are made, and restored after the disk is gone.
+//! A backup is taken during payments and restored after the loss of the disk.
 
 use std::fs;
 
@@ -6,14 +6,14 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-/// Waits until so many more payments are made.
+/// Waits until several more payments have completed.
 async fn pays_on(books: &Books) {
     let before = books.count();
     until("payments go on", async || books.count() > before + 2 * TOGETHER).await;
 }
 
 #[test]
-fn a_backup_of_an_agent_that_runs_brings_its_money_back() {
+fn online_backup_restores_the_agents_funds() {
     let runtime = Runtime::new().expect("a runtime");
     let mut members = Members::new();
     runtime.block_on(members.start());
@@ -59,7 +59,7 @@ fn a_backup_of_an_agent_that_runs_brings_its_money_back() {
     agents[1].launch();
     agents[1].wait_until_ready();
     runtime.block_on(async {
-        // It closes with the newest state, which the partner shows.
+        // The agent closes with the newest state, which the partner provides.
         for agent in &agents[1..] {
             until("the payment channel is closed", async || has_none(agent).await).await;
         }

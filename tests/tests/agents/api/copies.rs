@@ -1,4 +1,4 @@
-//! An old copy of an agent's folder: put back in place of the original, or running beside it.
+//! A stale copy of an agent's folder that replaces the original or runs alongside it.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +14,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.expect("cp starts").success());
 }
 
-/// Agents of all members, and a payment channel between north and south.
+/// Starts the agents of all members and opens a payment channel between north and south.
 fn start(runtime: &Runtime) -> (Members, [Agent; 3], String) {
     let mut members = Members::new();
     runtime.block_on(members.start());
@@ -29,7 +29,7 @@ fn start(runtime: &Runtime) -> (Members, [Agent; 3], String) {
     (members, agents, id)
 }
 
-/// What is wrong with an agent by its own words.
+/// Returns the problems that an agent reports.
 async fn findings(agent: &Agent) -> String {
     let answer = api(agent).await.get_status(GetStatusRequest {}).await;
     let channels = answer.expect("a status").into_inner().channels.into_iter();
@@ -37,7 +37,7 @@ async fn findings(agent: &Agent) -> String {
     findings.map(|finding| finding.what + "\n").collect()
 }
 
-/// Pays 5, and returns why that was not done.
+/// Attempts to pay 5, and returns the reason for any failure.
 async fn pay_five(agent: &Agent, id: &str) -> String {
     let payment = Payment {
         amount: 5,
@@ -61,8 +61,7 @@ async fn pay_five(agent: &Agent, id: &str) -> String {
 }
 
 #[test]
-fn an_agent_with_an_old_copy_of_its_folder_closes_with_the_newest_state_and_pays_on_in_a_new_payment_channel()
-{
+fn stale_copy_closes_with_newest_state_and_pays_again() {
     let runtime = Runtime::new().expect("a runtime");
     let (members, mut agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
@@ -99,7 +98,7 @@ fn an_agent_with_an_old_copy_of_its_folder_closes_with_the_newest_state_and_pays
 }
 
 #[test]
-fn a_copy_beside_the_original_is_named_and_pays_nothing_while_the_original_goes_on() {
+fn concurrent_copy_is_reported_and_cannot_pay() {
     let runtime = Runtime::new().expect("a runtime");
     let (members, mut agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
@@ -130,7 +129,7 @@ fn a_copy_beside_the_original_is_named_and_pays_nothing_while_the_original_goes_
 }
 
 #[test]
-fn a_backup_that_is_tried_out_closes_nothing_while_its_agent_runs() {
+fn trial_restore_closes_nothing_while_original_runs() {
     let runtime = Runtime::new().expect("a runtime");
     let (members, agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
@@ -155,7 +154,7 @@ fn a_backup_that_is_tried_out_closes_nothing_while_its_agent_runs() {
     });
 }
 
-/// South's application was off when the money came, and its agent starts again before it asks.
+/// South's application is offline when the payments arrive, and its agent restarts before the application reads them.
 #[test]
 fn payments_can_be_read_by_number_after_a_restart() {
     let runtime = Runtime::new().expect("a runtime");

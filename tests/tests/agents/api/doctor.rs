@@ -6,7 +6,7 @@ use tokio::runtime::Runtime;
 use super::*;
 
 #[test]
-fn the_doctor_of_a_guard_names_an_organisation_that_the_channel_does_not_have() {
+fn guard_doctor_reports_unknown_organisation() {
     let runtime = Runtime::new().expect("a runtime");
     let mut members = Members::new();
     runtime.block_on(members.start());

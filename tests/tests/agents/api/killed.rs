@@ -1,11 +1,12 @@
-//! Agents that are killed at random moments lose no payment and make none twice.
+//! Agents that are killed at random moments neither lose nor duplicate payments.
 //!
 //! ```text
 //! bank <──payments── north ──payments──> south        an agent each, and a node, all processes of their own
 //! ```
 //!
-//! North pays in two payment channels: one that it has opened, where it makes the states, and one of the bank's, where it asks
-//! for them. In the end both are closed. What north was told is paid counts once; what it was told nothing of counts once or not.
+//! North pays in two payment channels: its own, where it creates the states, and one opened by the bank, where it
+//! requests them. Both are closed at the end. A confirmed payment must count exactly once, and an unconfirmed payment
+//! at most once.
 
 use futures::future::join_all;
 use ordain_agent::api::v1::PaymentChannelRequest;
@@ -18,14 +19,14 @@ use super::*;
 
 const KILLS: usize = 50;
 const SEED: u64 = 1;
-/// Callers for each payment channel.
+/// Number of callers per payment channel.
 const CALLERS: usize = 2;
-/// A payment is waited for between two kills, but no longer than this.
+/// Maximum wait for a payment between two kills.
 const PROGRESS_TIME_MAX: Duration = Duration::from_millis(700);
-/// A kill comes up to so much later.
+/// Maximum random delay before a kill.
 const LATER_MS_MAX: u64 = 40;
 
-/// Kills agents while payments are made, and has them start again.
+/// Kills and restarts agents during payments.
 fn kill_again_and_again(runtime: &Runtime, agents: &mut [Agent; 3], books: &[Arc<Books>; 2]) {
     let mut random = StdRng::seed_from_u64(SEED);
     let count = || books.iter().map(|books| books.count()).sum::<u64>();
@@ -37,7 +38,7 @@ fn kill_again_and_again(runtime: &Runtime, agents: &mut [Agent; 3], books: &[Arc
                     sleep(PAUSE).await;
                 }
             };
-            // An agent may also be killed before it is of any use again.
+            // An agent may also be killed before it has fully recovered.
             let _ = timeout(PROGRESS_TIME_MAX, progress).await;
             sleep(Duration::from_millis(random.random_range(0..LATER_MS_MAX))).await;
         });
@@ -47,7 +48,7 @@ fn kill_again_and_again(runtime: &Runtime, agents: &mut [Agent; 3], books: &[Arc
     }
 }
 
-/// Ends both payment channels, and returns what the bank, north and south have then.
+/// Closes both payment channels, and returns the final balances of the bank, north and south.
 async fn close(members: &Members, north: &Agent, ids: &[String; 2]) -> Result<[u64; 3], Status> {
     let mut api = api(north).await;
     for id in ids {
@@ -61,7 +62,7 @@ async fn close(members: &Members, north: &Agent, ids: &[String; 2]) -> Result<[u
 }
 
 #[test]
-fn payments_count_once_although_their_agents_are_killed_fifty_times() {
+fn payments_count_once_with_agents_killed_fifty_times() {
     let runtime = Runtime::new().expect("a runtime");
     let mut members = Members::new();
     runtime.block_on(members.start());

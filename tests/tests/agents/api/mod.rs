@@ -1,20 +1,20 @@
-//! Agents as processes of their own, with the nodes that order their channel: what goes wrong on the way costs no money.
+//! Agent processes with real ordering nodes. No fault may cause a loss of funds.
 //!
-//! | file | what happens while money is moved |
+//! | file | scenario |
 //! |---|---|
 //! | `killed` | agents are killed at random moments |
-//! | `orderers` | the nodes' leader is killed again and again, and agents too |
+//! | `orderers` | the leader and the agents are killed repeatedly |
 //! | `backup` | a backup is taken, and later restored |
 //! | `pruned` | the orderer prunes old blocks, and agents start from snapshots |
-//! | `copies` | an old copy of an agent's folder is put back, or runs beside the original |
-//! | `waiting` | the partner is off, or hangs |
-//! | `swaps` | it is exchanged between two channels, while a partner cheats, is killed or restored |
-//! | `stored` | nothing: node and agents go on with what those of the first release have stored |
-//! | `setup` | a new setup would put some of it out of reach |
-//! | `watcher` | a partner of another protocol cheats; payment channels are closed |
-//! | `multi_ledger` | an application has a channel on two ledgers watched |
-//! | `modules` | applications send messages of their own |
-//! | `doctor` | nothing: an agent's settings have a mistake |
+//! | `copies` | a stale copy of an agent's folder replaces the original or runs alongside it |
+//! | `waiting` | the partner is offline or hangs |
+//! | `swaps` | funds are swapped between two channels while a partner cheats, is killed or is restored |
+//! | `stored` | the node and the agents resume from data stored by the first release |
+//! | `setup` | a new setup would make some funds inaccessible |
+//! | `watcher` | a partner that uses another protocol cheats; payment channels are closed |
+//! | `multi_ledger` | an application's channel is watched on two ledgers |
+//! | `modules` | applications send custom messages |
+//! | `doctor` | an agent is misconfigured |
 
 mod backup;
 mod copies;
@@ -47,30 +47,30 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::transport::Channel;
 
-/// What north begins with, and what it puts into each payment channel.
+/// North's initial balance, and its deposit in each payment channel.
 const MONEY: u64 = 2_000_000;
 const DEPOSIT: u64 = 1_000_000;
-/// Payments that are handed over together.
+/// Number of payments submitted in one request.
 const TOGETHER: u64 = 4;
 const PAUSE: Duration = Duration::from_millis(10);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Api = AgentClient<Channel>;
 
-/// What is known of the payments in one payment channel.
+/// The recorded outcomes of the payments in one payment channel.
 #[derive(Default)]
 struct Books {
     /// Reference of the last payment.
     last: AtomicU64,
-    /// Sum of those that were reported as made, and their number.
+    /// Sum and number of the confirmed payments.
     made: AtomicU64,
     count: AtomicU64,
-    /// Sum of those that nobody knows of.
+    /// Sum of the payments with unknown outcome.
     unknown: AtomicU64,
 }
 
 impl Books {
-    /// The next payments, with rising references.
+    /// Returns the next payments, with increasing references.
     fn next(&self) -> Vec<Payment> {
         let first = self.last.fetch_add(TOGETHER, Ordering::Relaxed);
         let payment = |reference: u64| Payment {
@@ -94,7 +94,7 @@ impl Books {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// What the partner has received in the end is what was reported as made, and anything of what nobody knows of.
+    /// Asserts that the partner received all confirmed payments, plus at most those with unknown outcome.
     fn check(&self, received: u64) {
         let least = self.made.load(Ordering::Relaxed);
         let most = least + self.unknown.load(Ordering::Relaxed);
@@ -123,12 +123,12 @@ async fn transport(address: &str) -> Option<Channel> {
     Some(connection.channel())
 }
 
-/// For an agent that runs.
+/// Connects to a running agent.
 async fn api(agent: &Agent) -> Api {
     connect(agent.api()).await.expect("it serves")
 }
 
-/// Waits for something that takes a look at other processes.
+/// Polls a condition that depends on other processes until it is true.
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     let held = async {
         while !holds().await {
@@ -139,7 +139,7 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     assert!(held.is_ok(), "not within {TIMEOUT:?}: {what}");
 }
 
-/// Pays again and again, over one connection after the other, until it is over.
+/// Pays continuously, reconnecting as needed, until `is_over` is set.
 async fn keep_paying(address: String, id: String, books: Arc<Books>, is_over: Arc<AtomicBool>) {
     while !is_over.load(Ordering::Relaxed) {
         let Some(mut api) = connect(&address).await else {
@@ -151,7 +151,7 @@ async fn keep_paying(address: String, id: String, books: Arc<Books>, is_over: Ar
     }
 }
 
-/// Makes some payments in one message. False: of some of them nobody knows what has become.
+/// Makes several payments in one request. Returns `false` if any outcome is unknown.
 async fn pay(api: &mut Api, id: &str, books: &Books) -> bool {
     let payments = books.next();
     let request = PayRequest {
@@ -171,7 +171,7 @@ async fn pay(api: &mut Api, id: &str, books: &Books) -> bool {
     (0..payments.len()).all(is_made)
 }
 
-/// Opens a payment channel into which north alone puts money, and returns its id.
+/// Opens a payment channel funded only by north, and returns its ID.
 async fn open(agent: &Agent, partner: &str, [own, theirs]: [u64; 2]) -> String {
     let mut api = api(agent).await;
     let request = OpenPaymentChannelRequest {
@@ -195,7 +195,7 @@ async fn open(agent: &Agent, partner: &str, [own, theirs]: [u64; 2]) -> String {
     timeout(TIMEOUT, opened).await.expect("it opens in time")
 }
 
-/// The channel gets its setup, and north its money.
+/// Submits the channel's setup and funds north.
 async fn begin(members: &Members, bank: &Agent) -> Result<(), Status> {
     let mut api = api(bank).await;
     let setup = SubmitSetupRequest {
@@ -221,7 +221,7 @@ fn account(members: &Members, name: &str) -> String {
     members.settings(name).key.account().to_string()
 }
 
-/// What the bank, north and south have, as an agent sees it.
+/// Returns the balances of the bank, north and south, as seen by an agent.
 async fn balances(members: &Members, api: &mut Api) -> Result<[u64; 3], Status> {
     let mut balances = [0; 3];
     for (balance, name) in balances.iter_mut().zip(MEMBERS) {

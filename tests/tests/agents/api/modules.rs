@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-/// The first organisation that sends a name has it.
+/// A module that assigns each name to the first organisation that sends it.
 struct Names;
 
 impl Module for Names {
@@ -40,7 +40,7 @@ async fn send(member: &Member, name: &[u8]) -> Result<Code, MessageError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_gets_the_code_of_its_module_and_its_effects_can_be_read_at_once() {
+async fn module_message_returns_code_and_effects_are_readable() {
     let mut members = Members::new();
     members.start().await;
     let bank = members.member_with("bank", Rules::default().with(Names)).await;
@@ -55,7 +55,7 @@ async fn a_message_gets_the_code_of_its_module_and_its_effects_can_be_read_at_on
             .unwrap(),
         Code::Ok
     );
-    // No protobuf messages.
+    // These names are not valid protobuf messages.
     for name in [&b"\0"[..], b"b/1", b"b/2", b"c"] {
         assert_eq!(send(&bank, name).await.unwrap(), Code::Ok);
         let owner = bank.module_record("names", name).unwrap();
@@ -79,7 +79,7 @@ async fn a_message_gets_the_code_of_its_module_and_its_effects_can_be_read_at_on
 }
 
 #[test]
-fn the_modules_that_come_with_the_agent_can_be_read_and_take_no_messages() {
+fn builtin_modules_are_readable_and_reject_messages() {
     let runtime = Runtime::new().expect("a runtime");
     let mut members = Members::new();
     runtime.block_on(members.start());

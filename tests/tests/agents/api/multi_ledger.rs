@@ -1,7 +1,8 @@
-//! An application has a channel on two ledgers watched by the bank: over gRPC, and as the program of `docs/build-on-ordain.md`.
+//! The bank watches an application's channel on two ledgers, over gRPC and through the program of
+//! `docs/build-on-ordain.md`.
 
 #[path = "../../../released/programs/multi_ledger.rs"]
-#[allow(unreachable_pub, reason = "a program of its own")]
+#[allow(unreachable_pub, reason = "a standalone program")]
 mod program;
 
 use bytes::Bytes;
@@ -182,7 +183,7 @@ async fn start_bank(channels: &[Members; 2], pair: &Pair) -> Agent {
     bank
 }
 
-/// The leader has the agent's own account, whose unknown swap channels the agent would close.
+/// The leader uses the agent's own account, for which the agent would normally close unknown swap channels.
 #[test]
 fn grpc_calls_apply_to_both_ledgers_after_a_restart() {
     Runtime::new().unwrap().block_on(async {

@@ -1,4 +1,4 @@
-//! Transfers and payments count once although the nodes' leader is killed again and again, and agents too.
+//! Transfers and payments count once even if the leader and the agents are killed repeatedly.
 //!
 //! ```text
 //! bank ──> north ──> south ──> bank        transfers, each with a note of its own, over three nodes with Raft
@@ -18,21 +18,21 @@ use tokio::runtime::Runtime;
 use super::*;
 
 const NODES: usize = 3;
-/// Leaders that are killed. With each second one goes an agent.
+/// Number of leader kills. Every second kill also kills an agent.
 const KILLS: usize = 8;
-/// Transfers that are made between two kills.
+/// Minimum number of transfers between two kills.
 const TRANSFERS_MIN: usize = 5;
-/// What each member has for its transfers.
+/// Each member's funds for transfers.
 const OWN: u64 = 100_000;
 
-/// Notes of the transfers that were reported as made.
+/// Notes of the confirmed transfers.
 type Made = Arc<Mutex<BTreeSet<String>>>;
 
 fn count(made: &Made) -> usize {
     made.lock().expect("no panic").len()
 }
 
-/// Transfers again and again, over one connection after the other, until it is over.
+/// Transfers continuously, reconnecting as needed, until `is_over` is set.
 async fn keep_transferring(agent: String, from: &str, to: String, made: Made, is_over: Arc<AtomicBool>) {
     let mut number = 0;
     while !is_over.load(Ordering::Relaxed) {
@@ -51,7 +51,7 @@ async fn keep_transferring(agent: String, from: &str, to: String, made: Made, is
                 ..TransferRequest::default()
             };
             if api.transfer(transfer).await.is_err() {
-                break; // it may come to be in a block all the same, and is not repeated
+                break; // the transfer may still be ordered, so it is not retried
             }
             made.lock().expect("no panic").insert(note);
         }
@@ -71,7 +71,7 @@ async fn leader(members: &Members) -> usize {
     timeout(TIMEOUT, leads).await.expect("one of the nodes leads")
 }
 
-/// Kills the leader, and now and then an agent, while money is moved. Each is started again.
+/// Kills and restarts the leader, and sometimes an agent, while funds are moving.
 fn kill_again_and_again(runtime: &Runtime, members: &mut Members, agents: &mut [Agent; 3], made: &Made) {
     for kill in 0..KILLS {
         let before = count(made);
@@ -98,7 +98,7 @@ async fn status(agent: &Agent) -> ChannelStatus {
     channels.pop().expect("a channel")
 }
 
-/// Waits until no message of an agent is under way, and all agents know of all of them.
+/// Waits until no agent has a message in flight and all agents have seen all messages.
 async fn come_to_rest(agents: &[Agent; 3]) {
     for agent in agents {
         let is_done = async || status(agent).await.open_submissions == 0;
@@ -112,7 +112,7 @@ async fn come_to_rest(agents: &[Agent; 3]) {
     }
 }
 
-/// What was booked on an account.
+/// Returns the bookings of an account.
 async fn statement(api: &mut Api, account: String) -> Vec<Booking> {
     let request = ReadStatementRequest {
         account,
@@ -128,7 +128,7 @@ async fn statement(api: &mut Api, account: String) -> Vec<Booking> {
     bookings
 }
 
-/// What an agent says of the money: each transfer is made once, and nothing is made or lost.
+/// Asserts that, according to an agent, each transfer was made once and no funds were created or lost.
 async fn check(members: &Members, agent: &Agent, made: &Made, books: &Books) {
     let mut api = api(agent).await;
     let (mut notes, mut received) = (BTreeSet::new(), 0);
@@ -157,7 +157,7 @@ async fn check(members: &Members, agent: &Agent, made: &Made, books: &Books) {
 }
 
 #[test]
-fn money_is_moved_once_although_the_leader_is_killed_again_and_again() {
+fn funds_move_once_despite_repeatedly_killed_leader() {
     let runtime = Runtime::new().expect("a runtime");
     let mut members = Members::with_nodes(NODES);
     runtime.block_on(members.start());

@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-/// Starts the node and the agents of `names`, the bank first, and gives north its money.
+/// Starts the node and the agents of `names`, the bank first, and funds north.
 fn start<const N: usize>(runtime: &Runtime, names: [&str; N]) -> (Members, [Agent; N]) {
     let mut members = Members::new();
     members

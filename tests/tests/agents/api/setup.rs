@@ -1,5 +1,5 @@
-//! A setup that would put money out of reach, or stop all agents: whoever sends it is told so, and the channel does not get it.
-//! Whoever signs one in vain is told so too.
+//! A setup that would make funds inaccessible or stop all agents is rejected before it reaches the channel. A signature
+//! that does not count produces a warning.
 
 use prost::Message as _;
 use services::modules::relay;
@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 use super::*;
 
 #[test]
-fn a_setup_that_leaves_a_stake_behind_or_stops_all_agents_is_refused() {
+fn setup_stranding_stake_or_stopping_agents_is_rejected() {
     let runtime = Runtime::new().expect("a runtime");
     let mut members = Members::new();
     runtime.block_on(members.start());
@@ -38,7 +38,7 @@ fn a_setup_that_leaves_a_stake_behind_or_stops_all_agents_is_refused() {
 }
 
 #[test]
-fn a_signature_that_does_not_count_is_added_with_a_warning() {
+fn ineffective_signature_is_added_with_warning() {
     let runtime = Runtime::new().expect("a runtime");
     let mut members = Members::new();
     runtime.block_on(members.start());
@@ -72,7 +72,7 @@ fn a_signature_that_does_not_count_is_added_with_a_warning() {
     }
 }
 
-/// Returns why a setup is not sent.
+/// Submits an edited setup and returns the rejection.
 fn submit(runtime: &Runtime, members: &Members, bank: &Agent, edit: impl FnOnce(&mut Setup)) -> Status {
     let mut signed = members.setup(&["bank"]);
     let mut next = Setup::decode(signed.body.clone()).expect("a setup");

@@ -1,4 +1,4 @@
-//! A node and the agents of three members go on with the folders of the first release: `tests/vectors/stored`.
+//! A node and the agents of three members resume from the folders of the first release (`tests/vectors/stored`).
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,10 +20,10 @@ const STORED: [(&str, u16, u16); 3] = [
     ("shop", 28510, 28511),
     ("guard", 28520, 28521),
 ];
-/// The other ports in the settings: the node's, and those for agents of others.
+/// The other ports in the settings: the node's, and those for connections between agents.
 const OTHER_PORTS: [u16; 6] = [28000, 28003, 28004, 28502, 28512, 28522];
 
-/// Unpacks the folders, and gives all programs free ports. Answers the agents.
+/// Unpacks the folders, assigns free ports to all processes, and returns the agents.
 fn unpack(folder: &Path) -> [Agent; 3] {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(ARCHIVE);
     let mut tar = Command::new("tar");
@@ -73,7 +73,7 @@ fn wait_for(agent: &Agent, command: &[&str], key: &str, expected: &Value) {
     }
 }
 
-/// The payment channels, without what the first release did not show.
+/// Returns the payment channels, without the fields that the first release did not show.
 fn payment_channels(agent: &Agent) -> Vec<Value> {
     let listed = agent.run(&["payment", "list", "--json"]).stdout;
     let mut listed: Value = serde_json::from_slice(&listed).expect("JSON");
@@ -87,7 +87,7 @@ fn payment_channels(agent: &Agent) -> Vec<Value> {
 }
 
 #[test]
-fn members_go_on_with_the_folders_and_the_channel_of_the_first_release() {
+fn agents_resume_from_folders_of_first_release() {
     let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
     let mut agents = unpack(folder.path());
     let own = folder.path().join("orderer1");
@@ -95,7 +95,7 @@ fn members_go_on_with_the_folders_and_the_channel_of_the_first_release() {
     node.start();
     let expected = fs::read(folder.path().join("expected.json")).expect("a file");
     let expected: Value = serde_json::from_slice(&expected).expect("JSON");
-    // One after the other, as their members exchange the programs.
+    // Start the agents one at a time, as in a rolling upgrade.
     for agent in &mut agents {
         agent.launch();
         agent.wait_until_ready();
@@ -123,7 +123,7 @@ fn members_go_on_with_the_folders_and_the_channel_of_the_first_release() {
     assert!(pay_invoice(bank, "paid").contains(receipt), "it was paid before");
     bank.succeed(&["payment", "send", "shop", "10"]);
     pay_invoice(bank, "open");
-    // What the new programs have written beside the old records is read as well.
+    // Records that the new version wrote alongside the old ones must be readable too.
     for agent in [&mut *bank, &mut *shop] {
         agent.kill();
         agent.launch();

@@ -1,4 +1,4 @@
-//! Swap channels by the command line, with agents that follow two channels. Both have an asset `eur`.
+//! Swap channels through the CLI, with agents that follow two channels. Both channels have an asset `eur`.
 
 use std::process::Command;
 
@@ -15,7 +15,7 @@ const OPEN: &str = "open south --own paris/eur=1000 --theirs rome/eur=2000 --win
 const OFFER: &str = "offer south --give paris/eur=100 --get rome/eur=300";
 
 #[test]
-fn the_demo_exchanges_euros_for_dollars_while_one_partner_cheats_and_the_other_is_off() {
+fn swap_demo_survives_cheating_and_offline_partners() {
     let output = Command::new(binaries::agent()).args(["demo", "--swap"]).output();
     let output = output.expect("the program starts");
     let told = String::from_utf8_lossy(&output.stdout);
@@ -48,7 +48,7 @@ fn restart(agent: &mut Agent) {
     agent.wait_until_ready();
 }
 
-/// The bank ticks on both channels, and guards for both others.
+/// The bank sends ticks on both channels and guards for the other two members.
 struct Market {
     agents: [Agent; 3],
     channels: [Members; 2],
@@ -97,7 +97,7 @@ impl Market {
         market
     }
 
-    /// Waits until both see on the accounts that north has paid so much in paris, and south in rome.
+    /// Waits until both members' balances show these payments, by north in paris and by south in rome.
     async fn comes_to(&self, [north, south]: [u64; 2]) {
         let expected = [
             ("north", [MONEY - north, south]),
@@ -152,7 +152,7 @@ impl Market {
 }
 
 #[test]
-fn exchanges_outlast_killed_agents_a_restored_backup_and_a_declined_opening() {
+fn swaps_survive_killed_agents_restore_and_declined_opening() {
     Runtime::new().expect("a runtime").block_on(async {
         let mut market = Market::start().await;
         market.open().await;

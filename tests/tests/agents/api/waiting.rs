@@ -1,10 +1,10 @@
-//! Commands that have to wait say for what, and end with what becomes of the payment.
+//! Commands that have to wait report the reason, and finally the outcome of the payment.
 
 use tokio::runtime::Runtime;
 
 use super::*;
 
-/// What south has in the payment channel, by its own words.
+/// Returns south's balance in the payment channel, as south reports it.
 async fn received(south: &Agent) -> u64 {
     let answer = api(south)
         .await
@@ -15,7 +15,7 @@ async fn received(south: &Agent) -> u64 {
 }
 
 #[test]
-fn a_payment_to_a_partner_that_does_not_answer_ends_with_what_becomes_of_it() {
+fn payment_to_unresponsive_partner_reports_its_outcome() {
     let runtime = Runtime::new().expect("a runtime");
     let mut members = Members::new();
     runtime.block_on(members.start());

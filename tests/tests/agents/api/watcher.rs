@@ -1,7 +1,8 @@
-//! An application has payment channels of its own protocol watched, and asks how those of its agent have ended.
+//! An application has payment channels of its own protocol watched, and queries how its agent's payment channels were
+//! closed.
 
 #[path = "../../../released/programs/game.rs"]
-#[allow(unreachable_pub, reason = "a program of its own")]
+#[allow(unreachable_pub, reason = "a standalone program")]
 mod game;
 
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use tonic::{Code, Streaming};
 
 use super::*;
 
-/// North's account leads with 100, and south's follows. No agent knows their protocol.
+/// North's account is the leader with 100, and south's is the follower. No agent knows their protocol.
 struct Pair {
     tag: ChannelTag,
     keys: [AccountKey; 2],
@@ -154,7 +155,7 @@ pub(super) async fn next<T>(stream: &mut Streaming<T>) -> Option<T> {
         .unwrap()
 }
 
-/// The bank's agent, and that of another member with this line among the settings of its channel.
+/// Starts the bank's agent, and another member's agent with `setting` added to its channel settings.
 fn start(runtime: &Runtime, name: &str, setting: &str) -> (Members, [Agent; 2]) {
     let mut members = Members::new();
     runtime.block_on(members.start());
@@ -193,7 +194,7 @@ async fn check_subs_and_preimages(pair: &Pair, agent: &Agent) {
 
 /// North cheats through the bank's agent, to which it has published state 1 only.
 #[test]
-fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothing_itself() {
+fn published_state_refutes_old_one_after_kill() {
     let runtime = Runtime::new().expect("a runtime");
     let (members, [bank, mut south]) = start(&runtime, "south", "UnknownPaymentChannels: leave");
     let pair = Pair::new(&members);
@@ -265,7 +266,7 @@ fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothin
     });
 }
 
-/// South is off while north closes with state 1 and makes a move from there.
+/// South is offline while north closes with state 1 and makes a move from there.
 #[test]
 fn late_refutation_ends_the_event_stream_after_the_move() {
     let runtime = Runtime::new().expect("a runtime");
@@ -378,7 +379,7 @@ fn game_program_is_played_on_the_channel() {
 }
 
 #[test]
-fn closes_are_streamed_listed_and_counted_also_after_a_kill() {
+fn closes_are_streamed_listed_and_counted_after_kill() {
     let runtime = Runtime::new().expect("a runtime");
     let (members, [bank, mut north]) = start(&runtime, "north", "");
     let mut history = runtime.block_on(async {

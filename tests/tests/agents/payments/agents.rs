@@ -1,4 +1,4 @@
-//! Agents come to equal states, or say where they differ.
+//! Agents reach equal states, or report where they diverge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use services::{BlockCtx, Message, Module, StateTx};
 
 use super::*;
 
-/// Keeps the clock going for so many beats.
+/// Keeps the clock running for this many beats.
 async fn wake(member: &Member, beats: u64) -> u64 {
     let until_beat = member.replica().position().borrow().beat + beats;
     let message = ClockMessage {
@@ -25,7 +25,7 @@ fn beat(member: &Member) -> u64 {
     member.replica().position().borrow().beat
 }
 
-/// What the agents have said at each beat: who, and the digests of their states.
+/// Returns the ticks of each beat: the sender and the digests of its state.
 fn said(member: &Member) -> BTreeMap<u64, Vec<(String, Vec<services::wire::clock::Digest>)>> {
     let events = member.replica().events(0, 100_000).expect("events");
     let mut said = BTreeMap::<_, Vec<_>>::new();
@@ -42,8 +42,8 @@ fn said(member: &Member) -> BTreeMap<u64, Vec<(String, Vec<services::wire::clock
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn agents_have_equal_digests_at_each_beat_and_so_has_one_that_starts_late() {
-    // The agent of the third one is off: two make the beats.
+async fn digests_match_at_each_beat_including_late_starter() {
+    // The third member's agent is offline, so two agents produce the beats.
     let (members, bank, north) = channel(&["bank", "north", "south"]).await;
     let last = wake(&bank, 10).await;
     while beat(&bank) < last {
@@ -68,7 +68,7 @@ async fn agents_have_equal_digests_at_each_beat_and_so_has_one_that_starts_late(
     }
 }
 
-/// Rules for money that keep one record more than everybody else's.
+/// An asset module that stores one more record than the standard one.
 struct OtherAssets;
 
 impl Module for OtherAssets {
@@ -86,7 +86,7 @@ impl Module for OtherAssets {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_with_other_rules_names_the_module_and_the_blocks() {
+async fn diverging_agent_reports_module_and_blocks() {
     let (members, bank, north) = channel(&["bank"]).await;
     let rules = Rules::default().with(OtherAssets);
     let south = members.member_with("south", rules).await;
@@ -105,7 +105,7 @@ async fn an_agent_with_other_rules_names_the_module_and_the_blocks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_without_a_module_of_the_setup_says_which_and_leaves_the_others_alone() {
+async fn agent_missing_a_module_reports_it_without_affecting_others() {
     let (members, bank, _north) = channel(&["bank"]).await;
     let rules = Rules::none().with(Setups).with(Clock).with(Assets);
     let south = members.member_with("south", rules).await;

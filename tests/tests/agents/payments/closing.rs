@@ -1,4 +1,4 @@
-//! Payment channels that end while one of the two is off.
+//! Payment channels that close while one party is offline.
 
 use prost::Message as _;
 use services::modules::Rules;
@@ -17,9 +17,9 @@ fn is_gone(member: &Member, id: &Bytes) -> bool {
     channel.expect("a state").is_none()
 }
 
-/// Nobody else sends anything: the money comes by ticks alone, of two agents out of three.
+/// No other messages are sent, so the payout is driven only by the ticks of two of the three agents.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_closes_alone_is_paid_by_ticks_and_the_partner_finds_its_money_later() {
+async fn unilateral_close_pays_both_parties_through_ticks() {
     let (members, _bank, north) = channel(&["bank", "north", "south"]).await;
     let south = members.member("south").await;
     let id = open(&north, "south", 600).await;
@@ -33,9 +33,9 @@ async fn who_closes_alone_is_paid_by_ticks_and_the_partner_finds_its_money_later
     until(|| south.payments().list().is_empty()).await;
 }
 
-/// A payment that no guard elsewhere knows is not reported as done, and does not hold up the end.
+/// A payment that no remote guard has stored is not confirmed, and does not block the close.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_payment_channel_can_be_closed_while_no_guard_answers() {
+async fn payment_channel_closes_while_guards_are_unreachable() {
     let (members, _bank, north) = channel(&["bank"]).await;
     let south = members.member("south").await;
     north.stop().await;
@@ -55,7 +55,7 @@ async fn a_payment_channel_can_be_closed_while_no_guard_answers() {
     until(|| balance(&north) == 750).await;
 }
 
-/// A request of the north to close with this state.
+/// Builds north's request to close with this state.
 fn close_with(members: &Members, id: &Bytes, state: Option<Signed>) -> SettlementMessage {
     let body = Close { id: id.clone() }.encode_to_vec();
     let key = members.settings("north").key;
@@ -74,7 +74,7 @@ fn close_with(members: &Members, id: &Bytes, state: Option<Signed>) -> Settlemen
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_guard_answers_an_old_state_while_both_members_are_off() {
+async fn guard_refutes_old_state_while_members_are_offline() {
     let mut members = Members::new();
     members.start().await;
     let mut guarding = members.settings("bank");

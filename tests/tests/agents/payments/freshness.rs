@@ -10,9 +10,9 @@ use tokio::time::sleep;
 
 use super::*;
 
-/// Bytes that a slow orderer passes each second: about one block every few seconds.
+/// Bandwidth of a slow orderer in bytes per second: about one block every few seconds.
 const SLOW_BYTES: usize = 1024;
-/// Blocks that take the slow orderer several times [`TIMEOUT`].
+/// Number of blocks that takes the slow orderer several times [`TIMEOUT`] to deliver.
 const BACKLOG: usize = 100;
 
 /// Relays connections to `orderer`, and returns its own address.
@@ -52,7 +52,7 @@ async fn close_behind_a_backlog(mut members: Members) {
     let issued = in_time(bank.issue(EURO, north.account(), 1000)).await;
     assert_eq!(issued.expect("an answer"), Code::Ok);
 
-    // The south starts reading from the first orderer of its file.
+    // South starts reading from the first orderer in its connection file.
     let (path, is_slow) = (members.settings("south").connection, Arc::<AtomicBool>::default());
     let mut file = ConnectionFile::read(&path).expect("a connection file");
     file.orderers[0].address = proxy(file.orderers[0].address.clone(), Arc::clone(&is_slow)).await;

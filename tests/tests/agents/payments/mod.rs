@@ -1,15 +1,15 @@
-//! Members of a channel with a real node: money, payments beside the channel, and what happens when one of them cheats, is off,
-//! or goes by other rules.
+//! Channel members with a real node: funds, off-chain payments, and members that cheat, are offline or use different
+//! rules.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
 //! | `money` | accounts, statements and totals |
 //! | `rejections` | rejected orders that the rules do not make final |
-//! | `paying` | payment channels from their opening to their end |
-//! | `closing` | the end while a member is off |
+//! | `paying` | the life cycle of payment channels |
+//! | `closing` | closing while a member is offline |
 //! | `agents` | equal and different states |
 //! | `freshness` | a slow orderer, on Raft and BFT |
-//! | `orderers` | orderers that do not tell the truth |
+//! | `orderers` | Byzantine orderers |
 
 mod agents;
 mod closing;
@@ -27,7 +27,7 @@ use services::member::Member;
 use services::payments::{Opening, PaymentError};
 use tests::fixture::members::{EURO, Members, set_up};
 
-/// Longer than anything takes here.
+/// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -51,7 +51,7 @@ fn balance(member: &Member) -> u64 {
     balances.first().map_or(0, |(_, amount)| *amount)
 }
 
-/// A channel with its node, a setup with these tickers, and 1,000 on the account of the north.
+/// Starts a channel with its node, a setup with these tickers, and 1,000 in north's account.
 async fn channel(tickers: &[&str]) -> (Members, Member, Member) {
     let mut members = Members::new();
     members.start().await;
@@ -64,7 +64,7 @@ async fn channel(tickers: &[&str]) -> (Members, Member, Member) {
     (members, bank, north)
 }
 
-/// What one member offers to another one who puts in nothing.
+/// Builds an opening offer in which the partner deposits nothing.
 fn opening(partner: &str, own: u64) -> Opening {
     Opening {
         partner: partner.to_owned(),

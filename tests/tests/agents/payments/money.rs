@@ -5,7 +5,7 @@ use services::wire::asset::Total;
 
 use super::*;
 
-/// What is in circulation, as a member sees it.
+/// Returns the total supply, as seen by a member.
 fn total(member: &Member) -> u64 {
     let key = format!("asset/{EURO}");
     let total = member
@@ -64,7 +64,7 @@ async fn balances_statements_and_totals_agree_on_every_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_whose_caller_has_gone_does_not_stand_for_the_next_one() {
+async fn abandoned_transfer_is_not_mistaken_for_the_next() {
     let (members, _bank, north) = channel(&["bank"]).await;
     let south = members.settings("south").key.account();
     let has = |amount| {
@@ -86,9 +86,9 @@ async fn a_transfer_whose_caller_has_gone_does_not_stand_for_the_next_one() {
     assert!(has(130), "both are made");
 }
 
-/// Its sender has broken it off, and would pay twice by repeating it.
+/// The sender has cancelled the call, and would pay twice by retrying it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_that_no_orderer_has_got_is_listed_and_can_be_taken_back() {
+async fn unsent_transfer_is_listed_and_can_be_withdrawn() {
     let (mut members, _bank, north) = channel(&["bank"]).await;
     let south = members.settings("south").key.account();
     members.nodes().for_each(tests::fixture::process::Node::kill);

@@ -1,4 +1,4 @@
-//! Orderers that do not tell the truth.
+//! Byzantine orderers.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -31,7 +31,8 @@ async fn blocks(members: &Members, count: u64) -> Vec<SealedBlock> {
     blocks
 }
 
-/// The same chain with a message that is there twice, and all behind it linked anew. Only the signatures are wrong.
+/// Returns a copy of the chain with one message duplicated and the following blocks relinked. Only the signatures are
+/// invalid.
 fn forge(blocks: &[SealedBlock], at: usize) -> Vec<SealedBlock> {
     let mut forged = blocks[..at].to_vec();
     for (number, block) in blocks.iter().enumerate().skip(at) {
@@ -48,7 +49,7 @@ fn forge(blocks: &[SealedBlock], at: usize) -> Vec<SealedBlock> {
     forged
 }
 
-/// An orderer with these blocks, without TLS.
+/// Starts a fake orderer with these blocks, without TLS.
 async fn orderer(members: &Members, blocks: Vec<SealedBlock>) -> SocketAddr {
     let channel = connection(members).channel;
     FakeOrderer::start_with_blocks(Faults::default(), &channel, blocks)
@@ -56,7 +57,7 @@ async fn orderer(members: &Members, blocks: Vec<SealedBlock>) -> SocketAddr {
         .1
 }
 
-/// A new copy of the channel's state, by what these orderers deliver.
+/// Starts a new replica of the channel's state that reads from these orderers.
 fn follow(members: &Members, orderers: &[SocketAddr], folder: &Path, life: &TaskGroup) -> Replica {
     let listed = |address: &SocketAddr| OrdererAddresses {
         address: address.to_string(),
@@ -85,7 +86,7 @@ async fn wait_for(replica: &Replica, holds: impl FnMut(&Position) -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forged_block_is_not_folded_and_comes_from_another_orderer() {
+async fn forged_block_is_rejected_and_fetched_elsewhere() {
     let (members, bank, north) = channel(&["bank"]).await;
     for amount in 1..=5 {
         let transfer = in_time(north.transfer(bank.account(), EURO, amount, "")).await;
@@ -93,7 +94,7 @@ async fn a_forged_block_is_not_folded_and_comes_from_another_orderer() {
     }
     let height = north.replica().position().borrow().height;
     let blocks = blocks(&members, height).await;
-    // Copies of the last transfer may follow it: a message is sent again until its block is seen.
+    // Copies of the last transfer may follow it, because a message is resent until its block is seen.
     let bookings = north
         .statement(north.account(), 0, i64::MAX)
         .expect("a statement");
@@ -117,9 +118,9 @@ async fn a_forged_block_is_not_folded_and_comes_from_another_orderer() {
     life.end().await;
 }
 
-/// A node that was set back to an older copy of its disk signs another block for a number that agents have seen.
+/// A node restored from an older copy of its disk signs a different block for a number that the agents have seen.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_block_for_a_number_is_an_alarm_and_changes_nothing() {
+async fn conflicting_block_raises_alarm_and_changes_nothing() {
     let (mut members, bank, north) = channel(&["bank"]).await;
     let (data, copy) = (
         members.node.folder().join("data"),
@@ -131,7 +132,7 @@ async fn a_second_block_for_a_number_is_an_alarm_and_changes_nothing() {
     members.node.start();
     let transfer = in_time(north.transfer(bank.account(), EURO, 1, "")).await;
     assert_eq!(transfer.expect("an answer"), Code::Ok);
-    // The transfer was sent again until its block was seen. This comes behind all its copies.
+    // The transfer was resent until its block was seen. This envelope is ordered after all its copies.
     let client = Client::new(&connection(&members), Options::default()).expect("a client");
     in_time(client.submit("the last one")).await.expect("a receipt");
     in_time(north.replica().catch_up(&client)).await;

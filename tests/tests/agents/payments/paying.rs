@@ -1,9 +1,9 @@
-//! Payment channels from their opening to their end.
+//! The life cycle of payment channels.
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn money_is_paid_beside_the_channel_and_paid_out() {
+async fn off_chain_payments_are_paid_out() {
     let (members, _bank, north) = channel(&["bank"]).await;
     let south = members.member("south").await;
     let id = open(&north, "south", 600).await;
@@ -21,7 +21,7 @@ async fn money_is_paid_beside_the_channel_and_paid_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_payment_channel_is_there_although_its_opener_did_not_wait() {
+async fn payment_channel_opens_even_if_opener_stops_waiting() {
     let (members, _bank, north) = channel(&["bank"]).await;
     let south = members.member("south").await;
     let is_sent = async {
