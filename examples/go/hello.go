@@ -28,7 +28,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// channel is the channel of a connection file, over the first of its nodes.
+// channel is a client for the channel of a connection file. It uses the first node.
 type channel struct {
 	name    string
 	key     crypto.Signer
@@ -73,7 +73,7 @@ func readIdentity(folder string) (certificate []byte, key crypto.Signer) {
 			}
 		}
 	}
-	log.Fatalf("%s: no key in keystore belongs to a certificate in signcerts", folder)
+	log.Fatalf("%s: no key in keystore matches a certificate in signcerts", folder)
 	return nil, nil
 }
 
@@ -95,7 +95,7 @@ func (c *channel) sign(message []byte) []byte {
 	digest := sha256.Sum256(message)
 	r, s, err := ecdsa.Sign(rand.Reader, key, digest[:])
 	check(err)
-	// Of the two values of S that are valid, orderers accept the smaller one.
+	// Orderers accept only the lower of the two valid S values.
 	if other := new(big.Int).Sub(key.Params().N, s); other.Cmp(s) < 0 {
 		s = other
 	}
@@ -117,8 +117,8 @@ func (c *channel) envelope(kind common.HeaderType, data []byte) (txID string, en
 	return txID, &common.Envelope{Payload: payload, Signature: c.sign(payload)}
 }
 
-// submit returns once the envelope is in a block. After an error it may still get there: look for its id among the
-// transactions before you submit the same text again.
+// submit returns once the envelope is in a block. After an error the envelope may still be ordered, so search the
+// transactions for its ID before you submit the same text again.
 func (c *channel) submit(envelope *common.Envelope) error {
 	committed := metadata.AppendToOutgoingContext(context.Background(), "x-acknowledge", "committed")
 	stream, err := c.orderer.Broadcast(committed)
@@ -138,7 +138,7 @@ func (c *channel) submit(envelope *common.Envelope) error {
 	return err
 }
 
-// follow passes the transactions from block first on to take, until that returns false.
+// follow calls take for each transaction, starting at block first, until take returns false.
 func (c *channel) follow(first uint64, take func(block uint64, txID string, text []byte) bool) {
 	at := func(number uint64) *orderer.SeekPosition {
 		return &orderer.SeekPosition{Type: &orderer.SeekPosition_Specified{

@@ -40,7 +40,7 @@ import orderer.AtomicBroadcastGrpc;
 /** Submits a transaction, and prints the transactions of the channel up to this one. */
 public final class Hello {
   private static final int NONCE_BYTES = 24;
-  /** As an unsigned number, the largest there is. */
+  /** The maximum value when read as unsigned. */
   private static final long FOR_EVER = -1;
 
   private final String channel;
@@ -48,7 +48,7 @@ public final class Hello {
   private final PrivateKey key;
   private final Channel orderer;
 
-  /** Opens the channel of a connection file, over the first of its nodes. */
+  /** Opens the channel of a connection file, using its first node. */
   private Hello(Path path) throws IOException, GeneralSecurityException {
     JsonObject file = JsonParser.parseString(Files.readString(path)).getAsJsonObject();
     JsonObject identity = file.getAsJsonObject("identity");
@@ -107,7 +107,7 @@ public final class Hello {
         // Try the next file.
       }
     }
-    throw new IOException(keystore + " has no key that belongs to the certificate");
+    throw new IOException(keystore + " has no key that matches the certificate");
   }
 
   private static Signature algorithm(PrivateKey key) throws GeneralSecurityException {
@@ -125,7 +125,7 @@ public final class Hello {
     return ByteString.copyFrom(signature);
   }
 
-  /** Of the two values of S that are valid, orderers accept the smaller one. S is the end of the signature. */
+  /** Orderers accept only the lower of the two valid S values. S is the last part of the signature. */
   private static boolean hasHighS(byte[] signature, BigInteger order) {
     BigInteger s = new BigInteger(1, Arrays.copyOfRange(signature, signature[3] + 6, signature.length));
     return s.shiftLeft(1).compareTo(order) > 0;
@@ -159,8 +159,8 @@ public final class Hello {
   }
 
   /**
-   * Prints the transaction's id, and returns it once the transaction is in a block. After an error it may still get there:
-   * look for its id among the transactions before you submit the same text again.
+   * Prints the transaction ID, and returns it once the transaction is in a block. After an error it may still be
+   * ordered, so search the transactions for its ID before you submit the same text again.
    */
   private String submit(String text) throws GeneralSecurityException {
     ByteString nonce = nonce();
@@ -187,7 +187,7 @@ public final class Hello {
     }
   }
 
-  /** Prints the transactions from the first block behind the genesis block on, up to the one with this id. */
+  /** Prints the transactions from block 1 up to the transaction with this ID. */
   private void follow(String last) throws GeneralSecurityException, IOException {
     var seek = Ab.SeekInfo.newBuilder().setStart(position(1)).setStop(position(FOR_EVER)).build();
     Common.Envelope request = envelope(HeaderType.DELIVER_SEEK_INFO, nonce(), seek.toByteString());

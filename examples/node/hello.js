@@ -11,7 +11,7 @@ async function main([connectionFile, text = 'hello']) {
   await client.submit(transaction);
   console.log(`submitted ${transaction.txId}`);
 
-  // Has the last transaction that was printed, so the next run begins behind it.
+  // Stores the last printed transaction, so that the next run resumes after it.
   const cursor = new Cursor(connectionFile.replace(/(\.[^./]*)?$/, '.cursor'));
   for await (const committed of client.follow(cursor)) {
     console.log(`block ${committed.block}: ${committed.data}`);

@@ -13,7 +13,7 @@ def main(connection_file: str, text: str = "hello") -> None:
         client.submit(transaction)
         print("submitted", transaction.tx_id)
 
-        # Has the last transaction that was printed, so the next run begins behind it.
+        # Stores the last printed transaction, so that the next run resumes after it.
         cursor = Cursor(Path(connection_file).with_suffix(".cursor"))
         for committed in client.follow(cursor):
             print(f"block {committed.block}: {committed.data.decode(errors='replace')}")

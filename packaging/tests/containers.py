@@ -162,7 +162,7 @@ class NetworkTest(unittest.TestCase):
             exited = any(node.process and node.process.poll() is not None for node in self.nodes)
             if exited or time.monotonic() > deadline:
                 logs = "\n".join(node.log.read_text()[-3000:] for node in self.nodes if node.log.exists())
-                self.fail(f"gave up waiting for {description}\n{logs}")
+                self.fail(f"timed out waiting for {description}\n{logs}")
             time.sleep(0.1)
 
     def ordain(self, *arguments: str) -> Result:

@@ -1,5 +1,5 @@
 'use strict';
-// One stream for several channels: each envelope goes to the channel it names, and keeps its place there.
+// One stream for several channels: each envelope goes to the channel that it names, in order.
 
 const check = require('./lib/check.js');
 const { create } = require('./lib/channel.js');
@@ -44,5 +44,5 @@ async function readAll(channels) {
     );
   }
   stream.halfClose();
-  check.equal((await stream.end()).code, 0, 'gRPC status of the reading');
+  check.equal((await stream.end()).code, 0, 'gRPC status of the Deliver stream');
 }

@@ -1,5 +1,6 @@
 'use strict';
-// An Ed25519 identity sends and follows on a channel whose orderer has a P-256 key; one bit of the signature matters.
+// An Ed25519 identity broadcasts and delivers on a channel whose orderer has a P-256 key. A flipped signature bit is
+// rejected.
 
 const check = require('./lib/check.js');
 const { create } = require('./lib/channel.js');
@@ -12,7 +13,7 @@ const identity = network.ed25519();
 const orderer = new Orderer(network.nodes.open.grpc);
 
 check.run(async () => {
-  check.equal(identity.keyType, 'ed25519', 'kind of the key');
+  check.equal(identity.keyType, 'ed25519', 'key type');
   const channel = create(network.nodes.open, 'broadcast-ed25519');
   await orderer.order(envelope({ channel, identity, data: 'first' }), envelope({ channel, identity, data: 'second' }));
   for (const [number, data] of [

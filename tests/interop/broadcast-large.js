@@ -1,5 +1,5 @@
 'use strict';
-// An envelope just below the limits of channel and transport goes in and comes out as it was (docs/spec/dropin.md §7).
+// An envelope just below the channel and transport limits is delivered unchanged (docs/spec/dropin.md §7).
 
 const crypto = require('node:crypto');
 const check = require('./lib/check.js');
@@ -23,6 +23,6 @@ check.run(async () => {
   const { blocks, status } = await orderer.seek(seek({ channel, identity, start: specified(1), stop: specified(2) }));
   check.equal(status, 'SUCCESS', 'status of the seek');
   check.equal(digest(entryData(entries(blocks[0])[0])), digest(data), 'digest of the large data');
-  check.equal(entryData(entries(blocks[1])[0]).toString(), 'small', 'data behind it');
+  check.equal(entryData(entries(blocks[1])[0]).toString(), 'small', 'data after the large envelope');
   blocks.forEach((block) => checkSignatures(block, 'OrdererMSP', network.authority('OrdererMSP')));
 });

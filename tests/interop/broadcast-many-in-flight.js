@@ -1,5 +1,5 @@
 'use strict';
-// Thousands of envelopes on one stream, none waiting for an answer: all are answered, and ordered as they were sent.
+// Thousands of pipelined envelopes on one stream are all acknowledged, and ordered as they were sent.
 
 const check = require('./lib/check.js');
 const { create } = require('./lib/channel.js');
@@ -23,9 +23,9 @@ async function sendMany(level) {
   const answers = answersOf(stream);
   for (let i = 0; i < COUNT; i += 1) await stream.send(envelope({ channel, identity, data: `${i}` }));
   stream.halfClose();
-  check.equal(await answers, Array(COUNT).fill('SUCCESS'), `answers at level ${level}`);
+  check.equal(await answers, Array(COUNT).fill('SUCCESS'), `responses at level ${level}`);
   check.equal((await stream.end()).code, 0, 'gRPC status');
-  // What is only accepted may still wait for its block: it is followed until it is there.
+  // An accepted envelope may not be in a block yet, so follow the channel until all have arrived.
   const found = await readData(channel, COUNT);
   check.equal(
     found,
@@ -40,7 +40,7 @@ async function answersOf(stream) {
   return statuses;
 }
 
-/** Follows a channel until `count` envelopes have come; answers their data. */
+/** Follows a channel until `count` envelopes have arrived, and returns their data. */
 async function readData(channel, count) {
   const stream = orderer.deliver();
   await stream.send(seek({ channel, identity, start: oldest(), stop: specified(FOR_EVER) }));
@@ -59,7 +59,7 @@ async function aRefusalInTheMiddleEndsTheStreamThere() {
     const signer = i === 60 ? network.stranger() : identity;
     await stream.send(envelope({ channel, identity: signer, data: `${i}` }));
   }
-  check.equal(await answers, [...Array(60).fill('SUCCESS'), 'FORBIDDEN'], 'answers around a refusal');
+  check.equal(await answers, [...Array(60).fill('SUCCESS'), 'FORBIDDEN'], 'responses around a rejection');
   check.equal((await stream.end()).code, 0, 'gRPC status after a refusal');
   const { blocks } = await orderer.seek(seek({ channel, identity, start: oldest(), stop: newest() }));
   check.equal(blocks.slice(1).flatMap(entries).length, 60, 'envelopes ordered');

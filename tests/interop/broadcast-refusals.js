@@ -1,5 +1,5 @@
 'use strict';
-// What is no good is refused with the status and the text that clients compare; the stream then ends with gRPC OK
+// Invalid envelopes are rejected with the status and text that clients compare. The stream then ends with gRPC OK
 // (docs/spec/behaviour.md §1.1-§1.3, docs/spec/rules.md §4).
 
 const { common } = require('@hyperledger/fabric-protos');
@@ -31,7 +31,7 @@ check.run(async () => {
   const denied = /: permission denied$/;
   const cases = [
     ['empty envelope', new common.Envelope(), 'BAD_REQUEST', unreadable],
-    ['payload that is none', wrap(Buffer.from('no payload'), Buffer.from('s')), 'BAD_REQUEST', unreadable],
+    ['malformed payload', wrap(Buffer.from('no payload'), Buffer.from('s')), 'BAD_REQUEST', unreadable],
     [
       'payload without header',
       wrap(new common.Payload().serializeBinary(), Buffer.from('s')),
@@ -51,7 +51,7 @@ check.run(async () => {
     ['signature over something else', misfit(channel), 'FORBIDDEN', denied],
     ['unknown organisation', fine({ identity: network.stranger() }), 'FORBIDDEN', denied],
     ['certificate of another organisation', fine({ identity: impostor() }), 'FORBIDDEN', denied],
-    ['creator that is none', fine({ identity: nobody() }), 'FORBIDDEN', denied],
+    ['malformed creator', fine({ identity: nobody() }), 'FORBIDDEN', denied],
     tooLarge(fine),
   ];
   for (const [what, message, status, text] of cases) await refused(channel, what, message, status, text);
@@ -68,27 +68,30 @@ function tooLarge(fine) {
   return ['too large', large, 'BAD_REQUEST', text];
 }
 
-/** A good payload with the signature of another one. */
+/** A valid payload with the signature of another payload. */
 function misfit(channel) {
   const other = payload({ channel, identity, data: 'other' });
   return wrap(payload({ channel, identity, data: 'this' }), identity.sign(other));
 }
 
-/** Says to be of Org1 with a certificate of the strangers. */
+/** An identity that claims to be in Org1 but has a certificate from an unknown organisation. */
 function impostor() {
   const made = network.stranger();
   made.mspId = 'Org1MSP';
   return made;
 }
 
-/** Signs, and says no name. */
+/** An identity that signs but does not identify itself. */
 function nobody() {
   const made = network.p256();
   made.serialized = () => Buffer.alloc(0);
   return made;
 }
 
-/** The answer is a refusal; the good one behind it is neither answered nor ordered; the stream ends well. */
+/**
+ * Checks that the envelope is rejected, a valid one after it is neither acknowledged nor ordered, and the stream ends
+ * with OK.
+ */
 async function refused(channel, what, message, status, text) {
   const stream = orderer.broadcast('committed');
   await stream.send(message);
@@ -96,7 +99,7 @@ async function refused(channel, what, message, status, text) {
   const answer = await stream.answer();
   check.equal(answer.status, status, `status for: ${what}`);
   check.matches(answer.info, text, `text for: ${what}`);
-  check.equal(await stream.answer(), null, `second answer after: ${what}`);
+  check.equal(await stream.answer(), null, `second response after: ${what}`);
   check.equal((await stream.end()).code, 0, `gRPC status after: ${what}`);
 }
 
@@ -110,6 +113,6 @@ async function everyOtherTypeIsAMessage(channel) {
 async function aMessageBeyondTheTransportsLimitEndsTheCall(channel) {
   const stream = orderer.broadcast();
   await stream.send(envelope({ channel, identity, data: Buffer.alloc(RECEIVE_BYTES_MAX + 1) }));
-  check.equal(await stream.answer(), null, 'answer to a message beyond the limit of the transport');
+  check.equal(await stream.answer(), null, 'response to a message above the transport limit');
   check.equal((await stream.end()).code, RESOURCE_EXHAUSTED, 'gRPC status of a message beyond the limit');
 }

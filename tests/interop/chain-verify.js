@@ -1,5 +1,5 @@
 'use strict';
-// A chain is hashed and verified again with nothing but Node's crypto: links, data, signatures, the last config.
+// Verifies a chain with only Node's crypto module: links, data hashes, signatures and the last config.
 
 const check = require('./lib/check.js');
 const { create } = require('./lib/channel.js');

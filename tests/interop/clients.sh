@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The packages of examples/python and examples/node: what they submit while nodes are killed is in the chain once, under the
-# id that was known before.
+# Tests the examples/python and examples/node packages: transactions submitted while nodes are killed appear in the
+# chain exactly once, with the IDs reported in advance.
 source lib/check.sh
 
 count=24
@@ -14,7 +14,7 @@ start() {
     nodes[$1]=$!
 }
 
-# committed LANGUAGE NUMBER : waits until so many transactions of the client were in a block.
+# committed LANGUAGE NUMBER : waits until NUMBER of the client's transactions are in blocks.
 committed() {
     local tenths
     for ((tenths = 0; tenths < 300; tenths++)); do
@@ -26,8 +26,8 @@ committed() {
 
 python=$(dirname "$(lib/build.sh python)")
 node=$(dirname "$(lib/build.sh node)")
-works "the blocks that Python believes" "$python/python" lib/trust.py
-works "the blocks that Node.js believes" node lib/trust.js
+works "block verification in Python" "$python/python" lib/trust.py
+works "block verification in Node.js" node lib/trust.js
 read -ra port <<<"$(node lib/free-ports.js 3)"
 works "a network" "$INTEROP_ORDAIN" network init "$network" \
     --nodes "127.0.0.1:${port[0]},127.0.0.1:${port[1]},127.0.0.1:${port[2]}"
@@ -41,7 +41,7 @@ NODE_PATH=$node/node_modules node lib/clients.js "$network/connection.json" $cou
     >"$network/node.log" 2>&1 &
 clients+=($!)
 
-# Both clients begin with the first node. It is back before the next one is killed, so that there is a majority.
+# Both clients start with the first node. It is restarted before the next one is killed, to keep a majority.
 for number in 1 2; do
     for client in python node; do committed $client $((number * 8)); done
     kill -KILL "${nodes[number]}"

@@ -1,6 +1,6 @@
 'use strict';
-// An organisation is taken out of a channel: its open stream ends at the next block, its envelopes are refused, and the
-// others go on (docs/spec/behaviour.md §2.4).
+// Removing an organisation from a channel ends its open stream at the next block and rejects its envelopes. Other
+// organisations are unaffected (docs/spec/behaviour.md §2.4).
 
 const check = require('./lib/check.js');
 const { create } = require('./lib/channel.js');
@@ -27,7 +27,7 @@ check.run(async () => {
   const { blocks, status } = await stream.rest();
   check.holds(
     blocks.every((block) => number(block) === 2),
-    'nothing behind the config block is delivered',
+    'nothing after the config block is delivered',
   );
   check.equal(status, 'FORBIDDEN', 'status of the open stream');
   check.equal((await stream.end()).code, 0, 'gRPC status of the open stream');
@@ -49,7 +49,7 @@ async function onlyOneIsLeft(channel) {
   check.equal(status, 'FORBIDDEN', 'status of its envelope');
   check.matches(info, /: permission denied$/, 'text for its envelope');
   const request = (identity) => seek({ channel, identity, start: oldest(), stop: newest() });
-  check.equal(await orderer.seek(request(leaves)), { blocks: [], status: 'FORBIDDEN' }, 'answer to its request');
+  check.equal(await orderer.seek(request(leaves)), { blocks: [], status: 'FORBIDDEN' }, 'response to its request');
   const { blocks } = await orderer.seek(request(stays));
-  check.equal(blocks.length, 4, 'blocks that the other one reads');
+  check.equal(blocks.length, 4, 'blocks that the remaining organisation reads');
 }

@@ -1,6 +1,6 @@
 'use strict';
-// A config update made with the protobufs alone: it becomes a config block, is in force from the next block on, and what
-// is wrong with one is told (docs/spec/behaviour.md §1.4).
+// A config update built from the protobufs alone becomes a config block and applies from the next block. Invalid
+// updates are rejected with a reason (docs/spec/behaviour.md §1.4).
 
 const { common, orderer: protos } = require('@hyperledger/fabric-protos');
 const check = require('./lib/check.js');
@@ -16,7 +16,7 @@ const member = network.p256();
 const orderer = new Orderer(network.nodes.open.grpc);
 
 check.run(async () => {
-  // A short timeout could cut a block between two envelopes that belong into one.
+  // A short timeout could cut a block between two envelopes that must share one.
   const channel = create(network.nodes.open, 'config-update', '--batch-timeout', '3s');
   const [genesis] = await blocksOf(channel);
   const config = configEnvelope(genesis).getConfig();
@@ -69,11 +69,11 @@ async function refusals(channel, update, config) {
   const other = changeOrdererValue(channel, config, 'BatchTimeout', Buffer.from('\x0a\x02x!'));
   const cases = [
     ['an update that was applied before', { update, signers: [admin] }, 'BAD_REQUEST', failed],
-    ['a value that is none', { update: other, signers: [admin] }, 'BAD_REQUEST', failed],
+    ['a malformed value', { update: other, signers: [admin] }, 'BAD_REQUEST', failed],
     ['no signature', { update: other, signers: [] }, 'BAD_REQUEST', failed],
-    ['a signature of somebody else', { update: other, signers: [member] }, 'BAD_REQUEST', failed],
+    ['a signature by a non-admin', { update: other, signers: [member] }, 'BAD_REQUEST', failed],
     [
-      'an envelope by a stranger',
+      'an envelope from a non-member',
       { update: other, signers: [admin], identity: network.stranger() },
       'FORBIDDEN',
       /: permission denied$/,

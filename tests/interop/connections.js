@@ -1,6 +1,6 @@
 'use strict';
-// Clients with bad manners: a connection for each envelope, dropped right after the answer; streams that are never
-// closed; connections that end in the middle. The node answers everybody, and goes on (docs/spec/dropin.md §4).
+// Misbehaving clients: one connection per envelope, dropped right after the response; streams that are never closed;
+// connections that are aborted. The node responds to every client and keeps serving (docs/spec/dropin.md §4).
 
 const tls = require('node:tls');
 const check = require('./lib/check.js');
@@ -26,7 +26,7 @@ check.run(async () => {
   check.equal(blocks.slice(1).flatMap(entries).length, CONNECTIONS, 'envelopes ordered');
 });
 
-/** One envelope over a connection of its own; the stream is left open, and the connection closed over it. */
+/** Sends one envelope on its own connection, then closes the connection with the stream still open. */
 async function once(channel, data) {
   const orderer = new Orderer(node.grpc, undefined, { 'grpc.use_local_subchannel_pool': 1 });
   const answer = await orderer.broadcast('committed').ask(envelope({ channel, identity, data }));
@@ -34,7 +34,7 @@ async function once(channel, data) {
   orderer.client.close();
 }
 
-/** Connections that send something else, or nothing, and go. */
+/** Opens connections that send garbage or nothing, then disconnect. */
 async function breakOff() {
   const [host, port] = node.grpc.split(':');
   for (const bytes of ['', 'GET / HTTP/1.1\r\n\r\n', 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', Buffer.alloc(100, 0xff)]) {
@@ -49,7 +49,7 @@ async function breakOff() {
       socket.on('secureConnect', () => socket.write(bytes, () => socket.destroy()));
       socket.on('close', resolve);
     });
-    check.equal(await isServing(), true, 'whether the node goes on');
+    check.equal(await isServing(), true, 'whether the node is still serving');
   }
 }
 

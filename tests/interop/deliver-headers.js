@@ -1,5 +1,5 @@
 'use strict';
-// Headers with signatures in place of blocks: data is left out, config blocks come whole, and the signatures verify.
+// Delivery of headers with signatures: data is omitted, config blocks are complete, and the signatures verify.
 
 const { orderer: protos } = require('@hyperledger/fabric-protos');
 const check = require('./lib/check.js');
@@ -28,7 +28,7 @@ check.run(async () => {
   check.equal(headers[0].serializeBinary(), whole[0].serializeBinary(), 'the config block');
   for (const number of [1, 2]) {
     const [header, block] = [headers[number], whole[number]];
-    check.holds(!header.hasData() || entries(header).length === 0, `block ${number} comes without data`);
+    check.holds(!header.hasData() || entries(header).length === 0, `block ${number} has no data`);
     check.equal(entries(block).length, 1, `entries of the whole block ${number}`);
     check.equal(headerHash(header), headerHash(block), `header of block ${number}`);
     check.equal(

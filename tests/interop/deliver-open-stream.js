@@ -34,12 +34,12 @@ check.run(async () => {
 async function follow(client, channel, start) {
   const stream = client.deliver();
   await stream.send(seek({ channel, identity, start, stop: specified(FOR_EVER) }));
-  // Answered behind the request above, on the same connection: so that one has begun.
+  // This request follows the one above on the same connection, so its response shows that the first has started.
   await client.seek(seek({ channel, identity, start: newest(), stop: newest() }));
   return stream;
 }
 
-/** Each envelope is durable before the next: a block for each. */
+/** Each envelope is durable before the next is sent, so each gets its own block. */
 async function orderBlocks(channel) {
   const datas = Array.from({ length: BLOCKS }, (_, i) => `${i}`);
   await orderer.order(...datas.map((data) => envelope({ channel, identity, data })));

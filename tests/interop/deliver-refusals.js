@@ -1,6 +1,6 @@
 'use strict';
-// Seek requests that are refused: a status without text and without a block, then the end with gRPC OK
-// (docs/spec/behaviour.md §2.2).
+// Rejected seek requests get a status without text or block, then the stream ends with gRPC OK (docs/spec/behaviour.md
+// §2.2).
 
 const { common } = require('@hyperledger/fabric-protos');
 const check = require('./lib/check.js');
@@ -21,13 +21,13 @@ check.run(async () => {
   forged.setSignature(request({}).getSignature_asU8());
   const cases = [
     ['empty envelope', new common.Envelope(), 'BAD_REQUEST'],
-    ['payload that is none', wrap(Buffer.from('no payload'), Buffer.from('s')), 'BAD_REQUEST'],
+    ['malformed payload', wrap(Buffer.from('no payload'), Buffer.from('s')), 'BAD_REQUEST'],
     ['no timestamp', request({ time: null }), 'BAD_REQUEST'],
     ['too old', request({ time: minutesFromNow(-16) }), 'BAD_REQUEST'],
     ['from the future', request({ time: minutesFromNow(16) }), 'BAD_REQUEST'],
     ['too old, for an unknown channel', request({ channel: 'none', time: minutesFromNow(-16) }), 'BAD_REQUEST'],
     ['unknown channel', request({ channel: 'none' }), 'NOT_FOUND'],
-    ['SeekInfo that is none', envelope({ channel, identity, data: Buffer.from([0xff]) }), 'BAD_REQUEST'],
+    ['malformed SeekInfo', envelope({ channel, identity, data: Buffer.from([0xff]) }), 'BAD_REQUEST'],
     ['signature of another request', forged, 'FORBIDDEN'],
     ['no signature', wrap(request({}).getPayload_asU8(), Buffer.alloc(0)), 'FORBIDDEN'],
     ['unknown organisation', request({ identity: network.stranger() }), 'FORBIDDEN'],
@@ -40,7 +40,7 @@ check.run(async () => {
     { type: common.HeaderType.MESSAGE },
   ]) {
     const { blocks, status } = await orderer.seek(request(fields));
-    check.equal([blocks.length, status], [1, 'SUCCESS'], `what is within the bounds: ${JSON.stringify(fields)}`);
+    check.equal([blocks.length, status], [1, 'SUCCESS'], `request within the bounds: ${JSON.stringify(fields)}`);
   }
 });
 
@@ -48,6 +48,6 @@ async function refused(what, message, status) {
   const stream = orderer.deliver();
   const answer = await stream.ask(message);
   check.equal(answer, { blocks: [], status }, `answer for: ${what}`);
-  check.equal(await stream.response(), null, `second answer after: ${what}`);
+  check.equal(await stream.response(), null, `second response after: ${what}`);
   check.equal((await stream.end()).code, 0, `gRPC status after: ${what}`);
 }

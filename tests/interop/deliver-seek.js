@@ -1,5 +1,5 @@
 'use strict';
-// Every way to say where to begin and where to stop (docs/spec/behaviour.md §2.3).
+// Tests every kind of start and stop position (docs/spec/behaviour.md §2.3).
 
 const { orderer: protos } = require('@hyperledger/fabric-protos');
 const check = require('./lib/check.js');
@@ -9,14 +9,14 @@ const { number } = require('./lib/block.js');
 const { Orderer } = require('./lib/orderer.js');
 const network = require('./lib/network.js');
 
-/** Blocks there are: the genesis block and three more. */
+/** The genesis block and three more. */
 const HEIGHT = 4;
 const { SeekBehavior, SeekErrorResponse } = protos.SeekInfo;
 const FAIL = SeekBehavior.FAIL_IF_NOT_READY;
 const identity = network.p256();
 const orderer = new Orderer(network.nodes.open.grpc);
 
-/** Start, stop, behaviour; the numbers that come, and the status. */
+/** Start, stop, behaviour, expected block numbers and expected status. */
 const CASES = [
   [oldest(), oldest(), undefined, [0], 'SUCCESS'],
   [oldest(), newest(), undefined, [0, 1, 2, 3], 'SUCCESS'],
@@ -39,7 +39,7 @@ const CASES = [
   [new protos.SeekPosition(), newest(), undefined, [], 'NOT_FOUND'],
   [specified(3), specified(1), undefined, [], 'BAD_REQUEST'],
   [newest(), specified(1), undefined, [], 'BAD_REQUEST'],
-  // Two of our own: the reference would follow for ever.
+  // Two cases specific to Ordain: Fabric would follow forever.
   [oldest(), nextCommit(), undefined, [], 'BAD_REQUEST'],
   [oldest(), new protos.SeekPosition(), undefined, [], 'BAD_REQUEST'],
   [undefined, newest(), undefined, [], 'BAD_REQUEST'],
@@ -82,7 +82,7 @@ async function aBlockThatIsNotThereYetIsWaitedFor(channel) {
   }
 }
 
-/** The seek before this one has been looked at once one that came later, on the same connection, is answered. */
+/** The previous seek has been processed once a later one on the same connection gets its response. */
 async function settleSeek(channel) {
   await orderer.seek(seek({ channel, identity, start: newest(), stop: newest() }));
 }

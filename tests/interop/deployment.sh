@@ -1,5 +1,5 @@
-# A deployment as scripts drive it: variables over the shipped sample, curl in place of osnadmin, and the texts that such
-# scripts look for in the log, in their order (docs/spec/dropin.md §1 to §3).
+# A scripted deployment: environment variables that override the sample settings, curl instead of osnadmin, and the log
+# messages that such scripts wait for, in order (docs/spec/dropin.md §1 to §3).
 source lib/check.sh
 source lib/node.sh
 
@@ -16,16 +16,16 @@ start() {
         ORDERER_OPERATIONS_LISTENADDRESS="127.0.0.1:${port[2]}"
 }
 
-# orders BLOCKS : sends an envelope of the folder until it is taken; afterwards the node has so many blocks.
+# orders BLOCKS : sends a prepared envelope until it is accepted, after which the node has BLOCKS blocks.
 orders() {
     local tries
     for ((tries = 0; tries < 60; tries++)); do
         broadcast "$vectors/envelopes/revoked-not-in-this-channel.pb"
-        # Field 1 of the answer is 200, SUCCESS; with 503 one asks again a second later.
+        # Field 1 of the response is 200 (SUCCESS). On 503, retry after a second.
         [[ $hex == *08c801* ]] && break
         sleep 1
     done
-    matches "answer to an envelope" "$hex" '08c801'
+    matches "response to an envelope" "$hex" '08c801'
     for ((tries = 0; tries < 100; tries++)); do
         rest "$channels/$channel" "${as_operator[@]}"
         [[ $body == *'"height":'"$1"* ]] && break
@@ -43,7 +43,7 @@ equal "status of the list" "$status" 200
 fails "no channel is listed" grep -q '"name"' <<<"$body"
 rest "$channels" "${as_operator[@]}" --form "config-block=@$vectors/blocks/$channel.block"
 equal "status of the join" "$status" 201
-matches "what was joined" "$body" '"consensusRelation":"consenter","status":"active","height":1[,}]'
+matches "body of the join" "$body" '"consensusRelation":"consenter","status":"active","height":1[,}]'
 said "Raft leader changed: 0 -> 1 channel=$channel node=1" 60
 said "Start accepting requests as Raft leader at block [0] channel=$channel node=1" 60
 rest "$channels" "${as_operator[@]}" --form "config-block=@$vectors/blocks/$channel.block"
@@ -56,8 +56,8 @@ for id in newest oldest config 1; do
     equal "status of block $id" "$status" 200
 done
 broadcast "$vectors/envelopes/empty-channel.pb"
-# 400, with the text that the peer's command line shows behind "got unexpected status: BAD_REQUEST -- ".
-matches "answer to an envelope for no channel" "$hex" '089003'
+# 400, with the text that the peer CLI shows after "got unexpected status: BAD_REQUEST -- ".
+matches "response to an envelope for an unknown channel" "$hex" '089003'
 matches "its text" "$(tr -d '\0' <"$INTEROP_FOLDER/broadcast.answer")" 'channel'
 
 kill -USR1 "$pid"
@@ -66,7 +66,7 @@ said 'Go routines report'
 ends TERM
 said 'Received signal: 15 (terminated)'
 
-# At once, on the same ports, with the same folders.
+# Restart immediately with the same ports and directories.
 start
 said 'Registrar initializing without a system channel, number of application channels: 1, with 1 consensus.Chain(s) and 0 follower.Chain(s)'
 said 'Beginning to serve requests'

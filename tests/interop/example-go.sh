@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The program of examples/go.
+# Tests the example in examples/go.
 source lib/check.sh
 source lib/example.sh
 

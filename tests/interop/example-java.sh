@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The program of examples/java.
+# Tests the example in examples/java.
 source lib/check.sh
 source lib/example.sh
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The program of examples/node.
+# Tests the example in examples/node.
 source lib/check.sh
 source lib/example.sh
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The program of examples/python.
+# Tests the example in examples/python.
 source lib/check.sh
 source lib/example.sh
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The program of examples/rust.
+# Tests the example in examples/rust.
 source lib/check.sh
 source lib/example.sh
 

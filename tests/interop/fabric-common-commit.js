@@ -1,6 +1,6 @@
 'use strict';
-// fabric-common's Endorsement and Commit: a transaction in the form of the SDK, sent to the committers of a channel;
-// with one that is down before the one that works. The endorsement is made by a stand-in for a peer.
+// fabric-common's Endorsement and Commit: an SDK transaction is sent to a channel's committers, including when the
+// first committer is down. A mock peer provides the endorsement.
 
 const fabproto6 = require('fabric-protos');
 const check = require('./lib/check.js');
@@ -19,7 +19,7 @@ check.run(async () => {
   const endorser = await addPeer(client, channel);
 
   const first = await endorsed(channel, context, endorser);
-  check.equal(await first.commit.send({ targets: [committer] }), { status: 'SUCCESS', info: '' }, 'answer to a commit');
+  check.equal(await first.commit.send({ targets: [committer] }), { status: 'SUCCESS', info: '' }, 'response to a commit');
   await itIsOrdered(name, 1, first.txId);
 
   const down = client.newCommitter('down');
@@ -34,7 +34,7 @@ check.run(async () => {
   check.equal(
     (await second.commit.send({ targets: [down, committer] })).status,
     'SUCCESS',
-    'answer when the first committer is down',
+    'response when the first committer is down',
   );
   await itIsOrdered(name, 2, second.txId);
 });

@@ -1,5 +1,5 @@
 'use strict';
-// fabric-common's Committer: the class of the Node SDK that speaks to orderers. Statuses come back as their names.
+// fabric-common's Committer, the Node SDK class that talks to orderers. It returns statuses by name.
 
 const fabproto6 = require('fabric-protos');
 const check = require('./lib/check.js');
@@ -15,8 +15,8 @@ const node = network.nodes.open;
 check.run(async () => {
   const channelName = create(node, 'fabric-committer');
   const { client, context, channel, committer } = await connect(node, channelName);
-  check.equal(committer.isTLS(), true, 'whether it says that TLS is on');
-  check.equal(await committer.checkConnection(), true, 'whether it says that it is connected');
+  check.equal(committer.isTLS(), true, 'whether it reports that TLS is on');
+  check.equal(await committer.checkConnection(), true, 'whether it reports being connected');
 
   context.calculateTransactionId();
   check.equal(await committer.sendBroadcast(envelope(context, channel)), { status: 'SUCCESS', info: '' }, 'answer');
@@ -26,7 +26,7 @@ check.run(async () => {
   check.equal(
     await committer.sendBroadcast(envelope(context, unknown)),
     { status: 'BAD_REQUEST', info: 'channel does not exist' },
-    'answer for an unknown channel',
+    'response for an unknown channel',
   );
   const forged = { ...envelope(context, channel), signature: envelope(context, unknown).signature };
   const { status, info } = await committer.sendBroadcast(forged);
@@ -38,7 +38,7 @@ check.run(async () => {
   await aWrongAuthorityIsNotTrusted(client);
 });
 
-/** Payload and signature, as the SDK makes them. */
+/** Builds the payload and signature as the SDK does. */
 function envelope(context, channel) {
   const { HeaderType, SignatureHeader, Payload, Header } = fabproto6.common;
   const signatureHeader = SignatureHeader.encode({
@@ -53,7 +53,7 @@ function envelope(context, channel) {
   return { payload, signature: context.sign(payload) };
 }
 
-/** SUCCESS may come before the block; the seek waits for that. */
+/** SUCCESS may arrive before the block is written, so the seek waits for the block. */
 async function itIsOrdered(channel, txId) {
   const identity = network.p256();
   const { blocks } = await new Orderer(node.grpc).seek(
@@ -69,6 +69,6 @@ async function aWrongAuthorityIsNotTrusted(client) {
   await check.fails(
     stranger.connect(wrong),
     /Failed to connect before the deadline/,
-    'connecting with the authority of others',
+    'connecting with the wrong CA',
   );
 }

@@ -1,5 +1,5 @@
 'use strict';
-// fabric-common's BlockDecoder takes our blocks apart: the genesis block's config, transactions, metadata, signatures.
+// fabric-common's BlockDecoder decodes our blocks: the genesis config, transactions, metadata and signatures.
 
 const { BlockDecoder } = require('fabric-common');
 const fabproto6 = require('fabric-protos');
@@ -40,7 +40,7 @@ function checkGenesis(block) {
   check.equal(Object.keys(application.groups).sort(), ['Org1MSP', 'Org2MSP'], 'organisations of the application');
   check.equal(Object.keys(orderer.groups), ['OrdererMSP'], 'organisations of orderers');
   check.equal(orderer.values.BatchSize.value.max_message_count, 7, 'envelopes in a block');
-  check.equal(orderer.values.BatchTimeout.value.timeout, '100ms', 'time of a block');
+  check.equal(orderer.values.BatchTimeout.value.timeout, '100ms', 'batch timeout');
 }
 
 function checkTransaction(block) {

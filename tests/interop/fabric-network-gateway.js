@@ -1,6 +1,6 @@
 'use strict';
-// fabric-network's Gateway, from a connection profile to an event: it submits transactions to our orderer, and hears of
-// their blocks. Peers do not exist here; a stand-in endorses, and passes the orderer's blocks on.
+// fabric-network's Gateway, from connection profile to event: it submits transactions to our orderer and receives their
+// blocks. A mock peer endorses and relays the orderer's blocks.
 
 const { Gateway, DefaultEventHandlerStrategies } = require('fabric-network');
 const check = require('./lib/check.js');
@@ -42,12 +42,12 @@ check.run(async () => {
   }
   await within(
     until(() => blocks.length > COUNT),
-    'not all blocks came',
+    'not all blocks arrived',
   );
   check.equal(
     blocks,
     Array.from({ length: COUNT + 1 }, (_, i) => i),
-    'blocks that the listener heard of',
+    'blocks that the listener received',
   );
   gateway.disconnect();
 });

@@ -1,6 +1,6 @@
 'use strict';
-// The stubs of fabric-protos 2.2, which are other ones than those of @hyperledger/fabric-protos: follow to the largest
-// number there is, one block, and a start where no block will ever be.
+// Tests the stubs of fabric-protos 2.2, which differ from those of @hyperledger/fabric-protos: following to the maximum
+// block number, reading one block, and starting at an unreachable number.
 
 const Long = require('long');
 const fabproto6 = require('fabric-protos');
@@ -21,13 +21,13 @@ const service = new fabproto6.services.orderer.AtomicBroadcast(
 check.run(async () => {
   const channel = create(node, 'fabric-protos');
   await new Orderer(node.grpc).order(...['one', 'two', 'three'].map((data) => envelope({ channel, identity, data })));
-  const all = await within(read(channel, { oldest: {} }, Long.MAX_UNSIGNED_VALUE, 4), 'no blocks came');
+  const all = await within(read(channel, { oldest: {} }, Long.MAX_UNSIGNED_VALUE, 4), 'no blocks arrived');
   check.equal(
     all.map(({ block }) => Number(block.header.number)),
     [0, 1, 2, 3],
     'blocks that were followed',
   );
-  const one = await within(read(channel, { specified: { number: 2 } }, Long.fromNumber(2, true), 2), 'no block came');
+  const one = await within(read(channel, { specified: { number: 2 } }, Long.fromNumber(2, true), 2), 'no block arrived');
   check.equal(
     one.map(({ Type }) => Type),
     ['block', 'status'],
@@ -37,12 +37,12 @@ check.run(async () => {
   check.equal(one[1].status, fabproto6.common.Status.SUCCESS, 'status');
   const far = await within(
     read(channel, { specified: { number: Long.MAX_UNSIGNED_VALUE } }, Long.MAX_UNSIGNED_VALUE, 1),
-    'no status came',
+    'no status arrived',
   );
   check.equal(far[0].status, fabproto6.common.Status.NOT_FOUND, 'status of a start at the largest number');
 });
 
-/** Sends one request; answers the first `count` responses. */
+/** Sends one request and returns the first `count` responses. */
 function read(channel, start, last, count) {
   const stream = service.deliver();
   const responses = [];

@@ -1,5 +1,5 @@
-# The crate fabric-sdk 0.5.12 (LF Decentralized Trust Labs) from the first list of channels to the removal of one, against
-# a node without any channel: its parser of the list is stricter than others (docs/spec/dropin.md §3).
+# Runs the crate fabric-sdk 0.5.12 (LF Decentralized Trust Labs) against a node without channels, from the first channel
+# list to a removal. Its parser of the list is stricter than others (docs/spec/dropin.md §3).
 source lib/check.sh
 source lib/node.sh
 

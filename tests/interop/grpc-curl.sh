@@ -1,4 +1,4 @@
-# gRPC spelled out over curl's HTTP/2: what is no gRPC is told so, and a health check by hand is answered.
+# Hand-built gRPC over curl's HTTP/2: non-gRPC requests are rejected, and a health check succeeds.
 source lib/check.sh
 source lib/rest.sh
 
@@ -13,7 +13,7 @@ ask() {
     bytes=$(od -An -v -tx1 "$answer.body" | tr -d ' \n')
 }
 
-# One message without content: no compression, length 0.
+# An empty message: no compression, length 0.
 printf '\0\0\0\0\0' >"$INTEROP_FOLDER/empty.message"
 grpc=(--request POST --header 'Content-Type: application/grpc' --header 'TE: trailers')
 message=(--data-binary "@$INTEROP_FOLDER/empty.message")
@@ -21,10 +21,10 @@ message=(--data-binary "@$INTEROP_FOLDER/empty.message")
 ask "${grpc[@]}" "${message[@]}" "$url/grpc.health.v1.Health/Check"
 matches "HTTP status of a health check" "$headers" '^HTTP/2 200'
 matches "gRPC status of a health check" "$headers" '^grpc-status: 0'
-# Field 1 of the answer is 1: serving.
+# Field 1 of the response is 1 (SERVING).
 equal "health" "$bytes" 00000000020801
 
-# Without a message: curl of this age fails when it is answered before it has sent everything.
+# Send no message, because this curl version fails if the response arrives before it has finished sending.
 ask "${grpc[@]}" "$url/orderer.AtomicBroadcast/Nothing"
 matches "HTTP status of an unknown method" "$headers" '^HTTP/2 200'
 matches "gRPC status of an unknown method" "$headers" '^grpc-status: 12'

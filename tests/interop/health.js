@@ -1,5 +1,5 @@
 'use strict';
-// The standard health service, asked with the client of the package grpc-health-check.
+// Queries the standard health service with the client from the grpc-health-check package.
 
 const grpc = require('@grpc/grpc-js');
 const { service } = require('grpc-health-check');
@@ -17,7 +17,7 @@ const ask = (name) =>
     new Promise((resolve, reject) => {
       client.check({ service: name }, (error, reply) => (error ? reject(error) : resolve(reply)));
     }),
-    'no health came',
+    'no health response arrived',
   );
 
 check.run(async () => {
@@ -33,7 +33,7 @@ async function watchesSayTheStateAtOnce() {
   const first = new Promise((resolve, reject) => {
     watch.on('data', resolve).on('error', reject);
   });
-  check.equal((await within(first, 'no state came')).status, 'SERVING', 'first state of a watch');
+  check.equal((await within(first, 'no state arrived')).status, 'SERVING', 'first state of a watch');
   watch.on('error', () => {});
   watch.cancel();
 }

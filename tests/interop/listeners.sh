@@ -1,4 +1,4 @@
-# Every combination of listeners and TLS that is in use (docs/spec/dropin.md §1.2), by curl: who gets in where.
+# Tests access with curl for every combination of listeners and TLS that is in use (docs/spec/dropin.md §1.2).
 source lib/check.sh
 source lib/node.sh
 
@@ -12,10 +12,10 @@ as_stranger=(--cacert "$own_ca" --cert "$stranger.crt" --key "$stranger.key")
 as_expired=(--cacert "$own_ca" --cert "$expired/cert.pem" --key "$expired/key.pem")
 as_nobody=(--cacert "$own_ca")
 
-# What the next node is started with.
+# Settings for the next node.
 settings=()
 
-# with PREFIX... : TLS of these listeners, by the node's own pair.
+# with PREFIX... : enables TLS on these listeners, with the node's own key pair.
 with() {
     local prefix
     for prefix in "$@"; do
@@ -25,7 +25,7 @@ with() {
     done
 }
 
-# own_cluster : a listener of its own for the cluster, on the fifth port.
+# own_cluster : adds a separate cluster listener on the fifth port.
 own_cluster() {
     settings+=("ORDERER_GENERAL_CLUSTER_LISTENADDRESS=127.0.0.1"
         "ORDERER_GENERAL_CLUSTER_LISTENPORT=${port[4]}"
@@ -36,7 +36,7 @@ own_cluster() {
         "ORDERER_GENERAL_CLUSTER_ROOTCAS=[$own_ca]")
 }
 
-# combine NAME : begins a combination: nothing but ports of its own.
+# combine NAME : starts a new combination, with only its ports set.
 combine() {
     combination=$1
     ports 5
@@ -51,7 +51,8 @@ serve() {
     said 'Beginning to serve requests'
 }
 
-# grpc WHO SCHEME PORT CURL_ARGUMENTS... : gRPC by hand is answered; plain HTTP/2 needs curl to be told.
+# grpc WHO SCHEME PORT CURL_ARGUMENTS... : checks that a hand-built gRPC call gets a response. curl needs a flag for
+# plain HTTP/2.
 grpc() {
     local who=$1 scheme=$2 at=$3
     shift 3
@@ -62,12 +63,12 @@ grpc() {
         "$scheme://127.0.0.1:$at/grpc.health.v1.Health/Check"
 }
 
-# health WHO SCHEME PORT CURL_ARGUMENTS... : the same with a message.
+# health WHO SCHEME PORT CURL_ARGUMENTS... : like grpc, with a message.
 health() {
     grpc "$@" --data-binary "@$INTEROP_FOLDER/listeners.message"
 }
 
-# gets WHAT STATUS URL CURL_ARGUMENTS... ; status 000: the handshake fails, no HTTP answer comes.
+# gets WHAT STATUS URL CURL_ARGUMENTS... : status 000 means that the handshake fails, with no HTTP response.
 gets() {
     local what=$1 expected=$2
     shift 2
@@ -75,35 +76,35 @@ gets() {
     equal "$what ($combination; $body)" "$status" "$expected"
 }
 
-# Clients with TLS: asked for a certificate, and let in with any or none (§1.2).
+# The client listener requests a certificate, but accepts any or none (§1.2).
 clients_with_tls() {
     health nobody https "${port[0]}" "${as_nobody[@]}"
     health operator https "${port[0]}" "${as_operator[@]}"
     health stranger https "${port[0]}" "${as_stranger[@]}"
-    gets "plain HTTP where TLS is spoken" 000 "http://127.0.0.1:${port[0]}/"
+    gets "plain HTTP on a TLS listener" 000 "http://127.0.0.1:${port[0]}/"
 }
 
 admin_with_tls() {
     local at=https://127.0.0.1:${port[2]}$channels
     gets "list as operator" 200 "$at" "${as_operator[@]}"
-    gets "list as nobody" 000 "$at" "${as_nobody[@]}"
-    gets "list as stranger" 000 "$at" "${as_stranger[@]}"
+    gets "list without a certificate" 000 "$at" "${as_nobody[@]}"
+    gets "list with an untrusted certificate" 000 "$at" "${as_stranger[@]}"
     gets "list with an expired certificate" 000 "$at" "${as_expired[@]}"
 }
 
-# TLS where a certificate is asked for and not required: verified if one is shown.
+# TLS with an optional client certificate, which is verified if presented.
 operations_with_tls() {
     local at=https://127.0.0.1:${port[3]}
     for path in /healthz /version; do
-        gets "$path as nobody" 200 "$at$path" "${as_nobody[@]}"
+        gets "$path without a certificate" 200 "$at$path" "${as_nobody[@]}"
         gets "$path as operator" 200 "$at$path" "${as_operator[@]}"
-        gets "$path as stranger" 000 "$at$path" "${as_stranger[@]}"
+        gets "$path with an untrusted certificate" 000 "$at$path" "${as_stranger[@]}"
     done
     for path in /metrics /logspec; do
-        gets "$path as nobody" 401 "$at$path" "${as_nobody[@]}"
+        gets "$path without a certificate" 401 "$at$path" "${as_nobody[@]}"
         gets "$path as operator" 200 "$at$path" "${as_operator[@]}"
     done
-    gets "a new logspec as nobody" 401 "$at/logspec" "${as_nobody[@]}" --request PUT --data '{"spec":"debug"}'
+    gets "a new logspec without a certificate" 401 "$at/logspec" "${as_nobody[@]}" --request PUT --data '{"spec":"debug"}'
     gets "a new logspec as operator" 204 "$at/logspec" "${as_operator[@]}" --request PUT --data '{"spec":"debug"}'
     gets "the logspec" 200 "$at/logspec" "${as_operator[@]}"
     equal "the logspec" "$body" '{"spec":"debug"}'
@@ -115,12 +116,13 @@ operations_without_tls() {
     done
 }
 
-# Its own listener for the cluster, with certificates both ways.
+# A separate cluster listener with mutual TLS.
 cluster_with_tls() {
-    # It has no health service and says so at once; curl of this age fails if it still had a message to send.
+    # This listener has no health service and responds immediately. This curl version fails if it still has data to
+    # send.
     grpc operator https "${port[4]}" "${as_operator[@]}"
-    gets "the cluster's listener as nobody" 000 "https://127.0.0.1:${port[4]}/" "${as_nobody[@]}"
-    gets "the cluster's listener as stranger" 000 "https://127.0.0.1:${port[4]}/" "${as_stranger[@]}"
+    gets "the cluster listener without a certificate" 000 "https://127.0.0.1:${port[4]}/" "${as_nobody[@]}"
+    gets "the cluster listener with an untrusted certificate" 000 "https://127.0.0.1:${port[4]}/" "${as_stranger[@]}"
 }
 
 usual() {
@@ -143,7 +145,7 @@ one_port_for_both() {
     clients_with_tls
     admin_with_tls
     gets "health as operator" 200 "https://127.0.0.1:${port[3]}/healthz" "${as_operator[@]}"
-    gets "health as nobody" 000 "https://127.0.0.1:${port[3]}/healthz" "${as_nobody[@]}"
+    gets "health without a certificate" 000 "https://127.0.0.1:${port[3]}/healthz" "${as_nobody[@]}"
     ends TERM
 }
 
@@ -154,12 +156,12 @@ no_tls_for_clients() {
     health nobody http "${port[0]}"
     cluster_with_tls
     gets "list without TLS" 200 "http://127.0.0.1:${port[2]}$channels"
-    gets "TLS where none is spoken" 000 "https://127.0.0.1:${port[2]}$channels" "${as_operator[@]}"
+    gets "TLS on a plaintext listener" 000 "https://127.0.0.1:${port[2]}$channels" "${as_operator[@]}"
     operations_without_tls
     ends TERM
 }
 
-# The folder's expired certificate was good for a minute: the clocks of the handshakes go back into it.
+# The expired certificate was valid for one minute, so the handshake clocks are shifted back into that minute.
 repair_with_expired_certificates() {
     combine expired
     with ORDERER_GENERAL ORDERER_ADMIN
@@ -172,10 +174,10 @@ repair_with_expired_certificates() {
     serve
     local list=https://127.0.0.1:${port[2]}$channels
     fails "curl refuses an expired certificate" curl --silent --show-error --max-time 20 "${as_operator[@]}" "$list"
-    health "one who looks away" https "${port[0]}" --insecure
+    health "a client that skips verification" https "${port[0]}" --insecure
     gets "list with an expired certificate" 200 "$list" --insecure "${as_expired[@]}"
     gets "list as operator" 200 "$list" --insecure "${as_operator[@]}"
-    gets "list as stranger" 000 "$list" --insecure "${as_stranger[@]}"
+    gets "list with an untrusted certificate" 000 "$list" --insecure "${as_stranger[@]}"
     operations_without_tls
     ends TERM
 }

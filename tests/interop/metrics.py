@@ -5,7 +5,7 @@ import urllib.request
 
 from prometheus_client.parser import text_string_to_metric_families
 
-# As dashboards and alarms for Fabric name them. After a join, without load.
+# Names used by dashboards and alerts for Fabric. Expected after a join, without load.
 EXPECTED = {
     "consensus_etcdraft_committed_block_number": "gauge",
     "consensus_etcdraft_is_leader": "gauge",
@@ -29,7 +29,7 @@ def fetch(url):
 def families_of(text):
     families = {}
     for family in text_string_to_metric_families(text):
-        assert family.name not in families, f"{family.name} stands there twice"
+        assert family.name not in families, f"{family.name} appears twice"
         families[family.name] = family
     return families
 
@@ -46,7 +46,7 @@ def check_samples(family):
     for sample in family.samples:
         assert sample.name in names[family.type], f"{sample.name} in the family {family.name}"
         key = (sample.name, tuple(sorted(sample.labels.items())))
-        assert key not in seen, f"{key} stands there twice"
+        assert key not in seen, f"{key} appears twice"
         seen.add(key)
         assert sample.value >= 0 or family.type == "gauge", f"{sample.name} is {sample.value}"
     if family.type == "histogram":

@@ -1,5 +1,5 @@
-# What /metrics says, read by the official Python client's parser: every line is understood, families and samples fit
-# together, and what dashboards for Fabric ask for is there (docs/spec/dropin.md §9).
+# Parses /metrics with the official Python client: every line must parse, samples must match their families, and the
+# metrics used by Fabric dashboards must exist (docs/spec/dropin.md §9).
 source lib/check.sh
 source lib/node.sh
 
@@ -13,7 +13,7 @@ rest "http://127.0.0.1:${port[1]}/participation/v1/channels" --form "config-bloc
 equal "status of the join" "$status" 201
 said 'Start accepting requests as Raft leader' 60
 broadcast "$vectors/envelopes/revoked-not-in-this-channel.pb"
-matches "answer to an envelope" "$hex" '08c801'
+matches "response to an envelope" "$hex" '08c801'
 for ((tenths = 0; tenths < 100; tenths++)); do
     rest "http://127.0.0.1:${port[1]}/participation/v1/channels/raft-one"
     [[ $body == *'"height":2'* ]] && break

@@ -1,6 +1,6 @@
 'use strict';
-// A node that demands client certificates: who shows none, or one nobody vouches for, does not get in; a seek request
-// must carry the hash of the certificate its connection shows (docs/spec/behaviour.md §2.2).
+// A node that requires client certificates rejects clients with no certificate or an untrusted one. A seek request must
+// carry the hash of the connection's certificate (docs/spec/behaviour.md §2.2).
 
 const check = require('./lib/check.js');
 const { create } = require('./lib/channel.js');
@@ -15,7 +15,7 @@ const identity = network.p256();
 
 check.run(async () => {
   const channel = create(node, 'mutual-tls');
-  // Each is vouched for by the channel's config: Org1 and Org2 are among nobody's configured authorities.
+  // Both are trusted through the channel config: no node lists the CAs of Org1 and Org2 in its settings.
   const own = network.userTls('Org1MSP', 'User1@org1.example.com');
   const other = network.userTls('Org2MSP', 'User1@org2.example.com');
   for (const tls of [own, other]) await works(channel, tls);
@@ -24,7 +24,7 @@ check.run(async () => {
   await getsNoAnswer(
     channel,
     network.userTls('StrangerMSP', 'User1@stranger.example.com'),
-    'with a certificate of strangers',
+    'with an untrusted certificate',
   );
   await worksOnAListenerThatDemandsNone(own);
 });
@@ -51,7 +51,7 @@ async function theHashIsChecked(channel, own, other) {
     check.equal(
       await orderer.seek(request),
       { blocks: [], status: 'BAD_REQUEST' },
-      'answer to a request that is not bound',
+      'response to a request that is not bound',
     );
   }
 }
@@ -63,12 +63,12 @@ async function getsNoAnswer(channel, tls, what) {
   check.equal((await stream.end()).code, UNAVAILABLE, `gRPC status ${what}`);
 }
 
-/** It asks for a certificate, takes any, and leaves the hash alone. */
+/** This listener requests a certificate, accepts any, and does not check the hash. */
 async function worksOnAListenerThatDemandsNone(own) {
   const channel = create(network.nodes.open, 'optional-tls');
   for (const tls of [own, network.userTls('StrangerMSP', 'User1@stranger.example.com')]) {
     const orderer = new Orderer(network.nodes.open.grpc, tls);
     const request = seek({ channel, identity, start: oldest(), stop: oldest(), tlsCertificateHash: Buffer.alloc(5) });
-    check.equal((await orderer.seek(request)).status, 'SUCCESS', 'status with a certificate that nobody demands');
+    check.equal((await orderer.seek(request)).status, 'SUCCESS', 'status with an optional certificate');
   }
 }

@@ -1,5 +1,5 @@
-# Who gets in at the admin listener: only who shows a certificate of the orderers' organisation; the others get an
-# alert and no HTTP answer (docs/spec/behaviour.md §8).
+# The admin listener accepts only certificates of the orderers' organisation. Other clients get a TLS alert and no HTTP
+# response (docs/spec/behaviour.md §8).
 source lib/check.sh
 source lib/rest.sh
 
@@ -7,7 +7,7 @@ url=https://$INTEROP_OPEN_ADMIN$channels
 ca=$admin_tls/ca.crt
 orgs=$INTEROP_CRYPTO/peerOrganizations
 
-# refused_with WHAT CURL_ARGUMENTS... : no HTTP answer comes.
+# refused_with WHAT CURL_ARGUMENTS... : checks that there is no HTTP response.
 refused_with() {
     local what=$1
     shift
@@ -16,25 +16,25 @@ refused_with() {
     matches "error $what" "$said" 'alert|SSL'
 }
 
-works "an administrator gets in" curl --silent --show-error --fail --max-time 20 "${as_admin[@]}" "$url"
+works "an administrator is accepted" curl --silent --show-error --fail --max-time 20 "${as_admin[@]}" "$url"
 node_tls=$organisation/orderers/orderer0.example.com/tls
-works "the node's own certificate gets in" curl --silent --show-error --fail --max-time 20 \
+works "the node's own certificate is accepted" curl --silent --show-error --fail --max-time 20 \
     --cacert "$ca" --cert "$node_tls/server.crt" --key "$node_tls/server.key" "$url"
 
 for version in 1.2 1.3; do
     only=(--tlsv$version --tls-max $version)
     refused_with "without a certificate, TLS $version" "${only[@]}"
-    # Org1 is a member of channels, and nobody here.
+    # Org1 is a channel member but has no admin access.
     user=$orgs/org1.example.com/users/User1@org1.example.com/tls
     refused_with "with a certificate of Org1, TLS $version" "${only[@]}" \
         --cert "$user/client.crt" --key "$user/client.key"
 done
 
-# A certificate that says the right name and signed itself.
+# A self-signed certificate with the right name.
 own=$INTEROP_FOLDER/self-signed
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj '/CN=Admin@example.com' \
     -keyout "$own.key" -out "$own.crt" 2>/dev/null
 refused_with "with a self-signed certificate" --cert "$own.crt" --key "$own.key"
 
-works "an administrator still gets in" curl --silent --show-error --fail --max-time 20 "${as_admin[@]}" "$url"
-fails "plain HTTP gets no answer" curl --silent --fail --max-time 20 "http://$INTEROP_OPEN_ADMIN$channels"
+works "an administrator is still accepted" curl --silent --show-error --fail --max-time 20 "${as_admin[@]}" "$url"
+fails "plain HTTP gets no response" curl --silent --fail --max-time 20 "http://$INTEROP_OPEN_ADMIN$channels"

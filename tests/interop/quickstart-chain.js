@@ -1,6 +1,6 @@
 'use strict';
-// What `orderer quickstart` leaves is enough for anybody's client: its connection file leads to a chain of
-// signatures that verifies, and takes more envelopes.
+// The output of `orderer quickstart` is enough for a third-party client: its connection file leads to a chain that
+// verifies and accepts more envelopes.
 
 const { readFileSync } = require('node:fs');
 const { join, resolve } = require('node:path');

@@ -1,4 +1,4 @@
-# TLS of all listeners as openssl sees it: the chain verifies for the names it should, TLS 1.2 and 1.3, nothing older.
+# Checks all TLS listeners with openssl: the chain verifies for the expected names, and only TLS 1.2 and 1.3 work.
 source lib/check.sh
 
 crypto=$INTEROP_CRYPTO/ordererOrganizations/example.com
@@ -28,13 +28,13 @@ for listener in "${listeners[@]}"; do
     works "certificate of $address for its IP address" handshake "$address" -CAfile "$ca" -verify_ip 127.0.0.1
     fails "certificate of $address for another name" \
         handshake "$address" -CAfile "$ca" -verify_hostname elsewhere.example.com
-    fails "certificate of $address under another authority" handshake "$address" -CAfile "$other_ca"
+    fails "certificate of $address under another CA" handshake "$address" -CAfile "$other_ca"
 
     works "TLS 1.3 on $address" handshake "$address" -CAfile "$ca" -tls1_3
     matches "version on $address" "$said" 'TLSv1.3'
     works "TLS 1.2 on $address" handshake "$address" -CAfile "$ca" -tls1_2
     matches "version on $address" "$said" 'TLSv1.2'
-    # Level 0, so that it is the server who refuses.
+    # Security level 0, so that the server is the side that rejects.
     fails "TLS 1.1 on $address" handshake "$address" -CAfile "$ca" -tls1_1 -cipher DEFAULT@SECLEVEL=0
     matches "who refuses TLS 1.1 on $address" "$said" 'alert protocol version|alert handshake failure'
     fails "TLS 1.0 on $address" handshake "$address" -CAfile "$ca" -tls1 -cipher DEFAULT@SECLEVEL=0
@@ -44,6 +44,6 @@ for listener in "${listeners[@]}"; do
 done
 
 for address in "$INTEROP_OPEN" "$INTEROP_MUTUAL"; do
-    works "HTTP/2 is agreed on $address" handshake "$address" -CAfile "$ca" -alpn h2,http/1.1
+    works "HTTP/2 is negotiated on $address" handshake "$address" -CAfile "$ca" -alpn h2,http/1.1
     matches "protocol of $address" "$said" 'ALPN protocol: h2'
 done

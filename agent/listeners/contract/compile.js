@@ -1,11 +1,11 @@
 'use strict';
-// What Escrow.sol compiles to: `node compile.js` compares it with Escrow.json, and `node compile.js --write` writes that.
+// Compiles Escrow.sol. `node compile.js` compares the result with Escrow.json, and `--write` updates that file.
 
 const fs = require('node:fs');
 const path = require('node:path');
 const solc = require('solc');
 
-/** Whoever wants to verify a deployed contract needs the same ones; README.md names them. */
+/** Verifying a deployed contract requires the same settings. README.md lists them. */
 const SETTINGS = {
   optimizer: { enabled: true, runs: 200 },
   evmVersion: 'paris',
@@ -33,7 +33,7 @@ function main(isWriting) {
   if (isWriting) {
     fs.writeFileSync(file, text);
   } else if (!fs.existsSync(file) || fs.readFileSync(file, 'utf8') !== text) {
-    throw new Error('Escrow.json is not what Escrow.sol compiles to; next: node compile.js --write');
+    throw new Error('Escrow.json does not match the compiled Escrow.sol; next: node compile.js --write');
   }
 }
 

@@ -1,5 +1,5 @@
 'use strict';
-// The rules of Escrow.sol, on a chain of its own on this machine.
+// Tests Escrow.sol on a private local chain.
 
 const assert = require('node:assert/strict');
 const { spawn } = require('node:child_process');
@@ -14,7 +14,7 @@ const ACCOUNT = id('an account');
 const CHANNEL = id('a channel');
 const UNIT = 10n ** 9n;
 const ORDER = 0xfffffffffffffffffffffffffffffffebaaedce6af48a03bbfd25e8cd0364141n;
-/** What Ethereum allows (EIP-7825). */
+/** Ethereum's gas limit per transaction (EIP-7825). */
 const TRANSACTION_GAS_MAX = 1n << 24n;
 /** `RELEASE_KEYS_MAX` of the channel's rules. */
 const VOTERS_MAX = 200;
@@ -24,7 +24,7 @@ const { Escrow, Greedy, Burner, Careful } = compile('Escrow.sol', 'Receivers.sol
 const encode = (types, values) => keccak256(AbiCoder.defaultAbiCoder().encode(types, values));
 const ascending = (a, b) => (BigInt(a.key) < BigInt(b.key) ? -1 : 1);
 
-/** Voters by their secret keys, in the order that the contract wants. */
+/** Creates voters from secret keys, in the order that the contract requires. */
 const voters = (first, count) =>
   Array.from({ length: count }, (_, place) => {
     const secret = new SigningKey(toBeHex(first + place, 32));
@@ -41,8 +41,8 @@ before(async () => {
   anvil = spawn(ANVIL, ['--host', '127.0.0.1', '--port', '0'], { stdio: ['ignore', 'pipe', 'inherit'] });
   const port = await new Promise((resolve, reject) => {
     let said = '';
-    anvil.on('error', reject).on('exit', () => reject(new Error(`anvil has ended:\n${said}`)));
-    setTimeout(() => reject(new Error(`anvil does not listen:\n${said}`)), START_TIME_MAX_MS).unref();
+    anvil.on('error', reject).on('exit', () => reject(new Error(`anvil exited:\n${said}`)));
+    setTimeout(() => reject(new Error(`anvil did not start listening:\n${said}`)), START_TIME_MAX_MS).unref();
     anvil.stdout.on('data', (text) => {
       said += text;
       const listening = /Listening on 127\.0\.0\.1:(\d+)/.exec(said);
@@ -79,7 +79,7 @@ async function done(sending) {
   return (await sending).wait();
 }
 
-/** The call is refused with one of these errors of the contract. */
+/** Asserts that the call reverts with one of these contract errors. */
 async function refused(sending, ...names) {
   await assert.rejects(sending, (error) => {
     const data = error.data ?? error.info?.error?.data;
@@ -88,7 +88,7 @@ async function refused(sending, ...names) {
   });
 }
 
-/** What signatures are for; `channel` is `0x` for contracts that were made for none. */
+/** The domain separator of signatures. `channel` is `0x` for contracts deployed without a channel. */
 const purpose = (name, channel) => keccak256(concat([toUtf8Bytes(name), channel]));
 
 function releaseDigest(number, to, amount, { on = chain, of = address, channel = CHANNEL } = {}) {
@@ -104,7 +104,7 @@ function votersDigest(number, list, channel = CHANNEL) {
 
 const sign = (digest, signers) => signers.map(({ secret }) => secret.sign(digest).serialized);
 
-/** A signature's second form, which is valid for the same key too. */
+/** Returns the malleated form of a signature, which is valid for the same key. */
 function otherForm(signature) {
   const s = ORDER - BigInt(`0x${signature.slice(66, 130)}`);
   const v = signature.endsWith('1b') ? '0x1c' : '0x1b';
@@ -114,12 +114,12 @@ function otherForm(signature) {
 const balance = (of) => provider.getBalance(of);
 const RECEIVER = computeAddress(new SigningKey(id('a receiver')).publicKey);
 
-/** Signs a release by three of four, and brings it. */
+/** Signs a release with three of four voters and submits it. */
 function release(number, to, amount, signers = present.slice(0, 3)) {
   return escrow.release(number, to, amount, sign(releaseDigest(number, to, amount), signers));
 }
 
-test('a deposit names account and amount, and odd amounts are refused', async () => {
+test('a deposit reports account and amount, and odd amounts are rejected', async () => {
   const { logs } = await done(escrow.deposit(ACCOUNT, { value: 7n * UNIT }));
   const { name, args } = escrow.interface.parseLog(logs[0]);
   assert.deepEqual([name, ...args], ['Deposited', ACCOUNT, 7n]);
@@ -155,10 +155,10 @@ test('two thirds are rounded up', async () => {
   await done(release(0, RECEIVER, 1, [one, two]));
 });
 
-test('signatures for something else, of others, in another form or given twice count nothing', async () => {
+test('mismatched, foreign, malleated and duplicate signatures do not count', async () => {
   const by = present.slice(0, 3);
   const bring = (signatures) => escrow.release(1, RECEIVER, 10, signatures);
-  // They lead to other addresses, in whatever order.
+  // These recover to other addresses, in arbitrary order.
   const others = [{ on: chain + 1n }, { of: RECEIVER }, { channel: id('another channel') }, { channel: '0x' }];
   const elsewhere = others.map((where) => releaseDigest(1, RECEIVER, 10, where));
   for (const digest of [...elsewhere, releaseDigest(2, RECEIVER, 10), releaseDigest(1, RECEIVER, 11)]) {
@@ -174,7 +174,7 @@ test('signatures for something else, of others, in another form or given twice c
   await done(bring(good));
 });
 
-test('a receiver that refuses its money holds up nobody, and collects it once', async () => {
+test('a receiver that rejects its payment blocks no others and can collect once', async () => {
   const greedy = await deploy(Greedy);
   const receiver = await greedy.getAddress();
   await done(release(1, receiver, 100));
@@ -186,7 +186,7 @@ test('a receiver that refuses its money holds up nobody, and collects it once', 
   assert.equal(await balance(address), 890n * UNIT);
 });
 
-test('a receiver cannot make its payment expensive, nor the bringer make it refuse', async () => {
+test('a receiver cannot inflate gas costs, and the submitter cannot force a rejection', async () => {
   const burner = await (await deploy(Burner)).getAddress();
   const { gasUsed } = await done(release(1, burner, 10));
   assert.ok(gasUsed < 200_000n, `${gasUsed}`);
@@ -199,13 +199,13 @@ test('a receiver cannot make its payment expensive, nor the bringer make it refu
   assert.equal(await escrow.owed(careful), 0n);
 });
 
-test('more than there is cannot be released, until it is there', async () => {
+test('a release above the balance fails until the funds arrive', async () => {
   await refused(release(1, RECEIVER, 1001), 'TooLittleMoney');
   await done(escrow.deposit(ACCOUNT, { value: UNIT }));
   await done(release(1, RECEIVER, 1001));
 });
 
-test('voters are replaced by newer lists alone, for which the present ones have signed', async () => {
+test('only a newer list signed by the current voters replaces them', async () => {
   const next = voters(10, 3);
   const set = (number, list, signers) =>
     escrow.setVoters(number, listed(list), sign(votersDigest(number, list), signers));
@@ -227,7 +227,7 @@ test('voters are replaced by newer lists alone, for which the present ones have 
   assert.equal(await escrow.power(present[0].key), 0n);
 });
 
-test('a contract that was made for no channel takes signatures that name none', async () => {
+test('a contract without a channel accepts signatures without a channel', async () => {
   escrow = await deploy(Escrow, ZeroHash, listed(present));
   address = await escrow.getAddress();
   await done(escrow.deposit(ACCOUNT, { value: 10n * UNIT }));
@@ -238,18 +238,18 @@ test('a contract that was made for no channel takes signatures that name none', 
   await done(escrow.setVoters(1, listed(next), sign(votersDigest(1, next, '0x'), present)));
 });
 
-test('as many voters as a channel allows fit into one transaction, and can be replaced', async () => {
+test('the maximum number of voters fits into one transaction and can be replaced', async () => {
   const [old, next] = [voters(1, VOTERS_MAX), voters(1000, VOTERS_MAX)];
   escrow = await deploy(Escrow, CHANNEL, listed(old));
   address = await escrow.getAddress();
   const signatures = sign(votersDigest(1, next), old);
   const needed = await escrow.setVoters.estimateGas(1, listed(next), signatures);
-  // Agents add a quarter.
+  // Agents add a 25% gas margin.
   assert.ok((needed * 5n) / 4n <= TRANSACTION_GAS_MAX, `${needed}`);
   await done(escrow.setVoters(1, listed(next), signatures));
 });
 
-test('nobody deploys it without voters', async () => {
+test('deployment without voters fails', async () => {
   const none = new ContractFactory(Escrow.abi, Escrow.bytecode, payer);
   await refused(none.deploy(CHANNEL, []), 'BadVoters');
   await refused(none.deploy(CHANNEL, [{ key: ZeroAddress, power: 1n }]), 'BadVoters');

@@ -1,5 +1,5 @@
 'use strict';
-// The client of a channel, over any of its orderers.
+// A channel client that fails over between orderers.
 
 const { randomBytes } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
@@ -16,25 +16,28 @@ const { Trust, faultyMax } = require('./trust.js');
 
 // All times are in milliseconds.
 
-/** Between looks for something that is not there yet. */
+/** Polling interval. */
 const PAUSE = 200;
-/** After this time blocks are asked for anew, from the orderer that has most: the present one may have stalled. */
+/** Interval for reopening the block stream on the most advanced orderer, in case the current one has stalled. */
 const STREAM = 60_000;
-/** Most blocks that are kept for submissions that look for themselves. With the usual settings a block has 10 MB at most. */
+/**
+ * Maximum number of blocks cached for submissions that search for their transaction. With default settings a block is
+ * at most 10 MB.
+ */
 const RECENT_MAX = 8;
 const FOR_EVER = Number.MAX_SAFE_INTEGER;
 
 /**
- * A transaction that can be submitted again until it is in a block; it gets there once.
+ * A transaction that is safe to resubmit until it is in a block. It is ordered only once.
  * @typedef {object} SignedTransaction
  * @property {string} txId
  * @property {Buffer} data
  * @property {Buffer} nonce
  * @property {number} type
  * @property {Buffer} envelope
- * @property {number} [firstBlock] It is in no block before this one. Missing: it was never sent.
+ * @property {number} [firstBlock] The earliest block that can contain it. Absent if it was never sent.
  * @property {number} pendingUntil Until when an orderer may put it into a block; 0 if none can.
- * @property {string} doubt Why it is not known whether it is in a block.
+ * @property {string} doubt Why the outcome is unknown.
  * @property {boolean} isOrdered
  */
 
@@ -53,13 +56,13 @@ class Client {
   #preferred = 0;
   /** @type {number} */
   #type = HeaderType.MESSAGE;
-  /** For all submissions that ask within a moment. */
+  /** Shared by all submissions that ask at about the same time. */
   #newest = shared(() => this.#choose(), PAUSE);
   /** @type {Map<number, Promise<Block>>} the last blocks in which submissions looked for themselves */
   #recent = new Map();
 
   /**
-   * Reads a connection file. `patience` is the longest time in milliseconds without success, for any call.
+   * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
    * @param {string} connectionFile
    * @param {{ patience?: number }} [options]
    */
@@ -83,13 +86,13 @@ class Client {
     this.close();
   }
 
-  /** How many blocks the channel has. Following from this number on delivers new transactions only. */
+  /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
   async height() {
     return this.#height(Date.now() + this.#patience);
   }
 
   /**
-   * Signs a transaction without sending it. Its id finds it if your program ends before the answer.
+   * Signs a transaction without sending it. Save its ID to find it if your program exits before the response.
    * @param {string | Uint8Array} data
    * @returns {SignedTransaction}
    */
@@ -109,9 +112,10 @@ class Client {
   }
 
   /**
-   * Submits a transaction, and resolves to its id once it is in a block, where it gets once.
+   * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
    *
-   * If an orderer fails with it, it is looked for in the blocks, and sent again only if it cannot come any more.
+   * If an orderer fails, the client searches the blocks for the transaction, and resends it only when the earlier
+   * attempt can no longer be ordered.
    * @param {string | Uint8Array | SignedTransaction} data
    */
   async submit(data) {
@@ -128,9 +132,9 @@ class Client {
       }
       this.#preferred = (node + 1) % this.#orderers.length;
       if (answer.status === Status.SUCCESS) {
-        // One member's answer proves nothing: only the block does.
+        // A single member's response proves nothing, so wait for the block.
         transaction.pendingUntil = Date.now() + SETTLE;
-        transaction.doubt = 'it was acknowledged, and is in no block with the signatures of a quorum yet';
+        transaction.doubt = 'it was acknowledged but is not yet in a block signed by a quorum';
       } else if (answer.status !== Status.SERVICE_UNAVAILABLE) {
         refusals += 1;
         this.#checkRefusal(answer, transaction, refusals);
@@ -143,7 +147,7 @@ class Client {
   }
 
   /**
-   * The transactions from a block on, or behind a cursor, in order and each once; waits for new ones.
+   * Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
    *
    * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
    * not ordering. After an error, follow again from the cursor.
@@ -154,11 +158,11 @@ class Client {
     const place = start instanceof Cursor ? start.place : undefined;
     const first = start instanceof Cursor ? (place?.block ?? 0) : start;
     const { channel } = this.#signer;
-    if (place && place.channel !== channel) throw new UntrustedError(`the cursor is of channel ${place.channel}`);
+    if (place && place.channel !== channel) throw new UntrustedError(`the cursor belongs to channel ${place.channel}`);
     for await (const block of this.#followBlocks(first)) {
       const isResumed = place?.block === block.number;
       if (isResumed && block.hash().toString('hex') !== place.hash) {
-        throw new UntrustedError(`block ${block.number} is not the one in which the cursor stands`);
+        throw new UntrustedError(`block ${block.number} does not match the cursor's block hash`);
       }
       for (const transaction of transactions(channel, block)) {
         if (!isResumed || transaction.place.index > place.index) yield transaction;
@@ -168,9 +172,9 @@ class Client {
 
   /** @param {number} node @param {SignedTransaction} transaction */
   async #send(node, transaction) {
-    // Noted first: whoever breaks this off may submit the same transaction again.
+    // Recorded before sending, because a caller that interrupts this may resubmit the transaction.
     transaction.pendingUntil = Date.now() + SILENCE + SETTLE;
-    transaction.doubt = 'it was broken off';
+    transaction.doubt = 'the submission was interrupted';
     const answer = await this.#orderer(node).submit(transaction.envelope);
     transaction.pendingUntil = answer.pending && Date.now() + answer.pending;
     transaction.doubt = answer.reason;
@@ -183,14 +187,14 @@ class Client {
   }
 
   /**
-   * Throws the refusal, unless another orderer or another header may help.
+   * Throws the rejection, unless another orderer or header type may succeed.
    * @param {import('./orderer.js').Answer} answer
    * @param {SignedTransaction} transaction
    * @param {number} refusals
    */
   #checkRefusal({ reason, status }, transaction, refusals) {
     if (reason.includes('endorser transactions') && transaction.type === HeaderType.MESSAGE) {
-      // A BFT channel orders nothing else. The id stays, since the nonce does.
+      // A BFT channel orders only this type. The ID is unchanged because the nonce is.
       this.#type = transaction.type = HeaderType.ENDORSER_TRANSACTION;
       transaction.envelope = this.#signer.envelope(transaction.type, transaction.data, transaction.nonce);
     } else if (!reason.includes('channel does not exist') || refusals >= this.#orderers.length) {
@@ -199,7 +203,7 @@ class Client {
   }
 
   /**
-   * Looks for it in the blocks, for as long as an earlier attempt may put it there.
+   * Searches the blocks for the transaction for as long as an earlier attempt may still be ordered.
    * @param {SignedTransaction} transaction
    * @param {number} deadline
    */
@@ -227,7 +231,7 @@ class Client {
   }
 
   /**
-   * Whether it is in a block that was not looked at yet.
+   * Returns whether the transaction is in a block that has not been searched yet.
    * @param {SignedTransaction} transaction
    */
   async #isFound(transaction) {
@@ -324,7 +328,7 @@ class Client {
     return Date.now() < (this.#avoidedUntil.get(orderer) ?? 0);
   }
 
-  /** For how many milliseconds the channel may hold an envelope back before it cuts a block. */
+  /** Returns the channel's batch timeout in milliseconds. */
   async #batchTimeout() {
     const { orderer, newest } = await this.#newest();
     return batchTimeout((await this.#deliverOne(orderer, newest.lastConfig)).block);
@@ -339,12 +343,12 @@ class Client {
       try {
         const { orderer, newest, isOrdering } = await this.#chooseReader();
         if (number > newest.number + 1) {
-          throw new UnavailableError(`the newest block is ${newest.number}, and block ${number} comes later`);
+          throw new UnavailableError(`block ${number} is not available yet: the newest block is ${newest.number}`);
         }
         if (isOrdering && number > newest.number) heard = Date.now();
         else if (!isOrdering && Date.now() - heard >= this.#patience) {
           throw new UnavailableError(
-            'no orderer orders the channel at the moment; all blocks that they have were read',
+            'no orderer is currently ordering the channel; all available blocks have been read',
           );
         }
         for await (const { block, source } of this.#deliver(orderer, number, FOR_EVER, !isOrdering)) {
@@ -361,7 +365,7 @@ class Client {
     }
   }
 
-  /** An orderer, its newest block, and whether it orders the channel at the moment, which is preferred. */
+  /** Returns an orderer, its newest block, and whether it is ordering the channel. Prefers one that is. */
   async #chooseReader() {
     try {
       return { ...(await this.#choose()), isOrdering: true };
@@ -384,7 +388,7 @@ class Client {
   }
 
   /**
-   * The orderer that has the newest block, and its header. `isBestEffort`: also if it may lack the newest ones.
+   * Returns the most advanced orderer and its newest header. `isBestEffort` allows orderers that may lag.
    * @param {boolean} [isBestEffort]
    */
   async #choose(isBestEffort = false) {
@@ -403,12 +407,12 @@ class Client {
       const chosen = usable[this.#trust.isBft ? Math.min(faultyMax(members), usable.length - 1) : 0];
       if (chosen) return chosen;
     }
-    // Only what is passing makes it worth trying again.
+    // Only transient errors are worth retrying.
     throw errors.find((error) => error instanceof UnavailableError) ?? errors[0];
   }
 
   /**
-   * A request for blocks. Without numbers: the newest one, without its data.
+   * Builds a request for blocks. Without numbers, requests the header of the newest block.
    * @param {number} [first]
    * @param {number} [last]
    * @param {boolean} [isBestEffort]
@@ -423,7 +427,7 @@ class Client {
 }
 
 /**
- * Makes a function that does its work at most once in so many milliseconds, and gives all callers that answer.
+ * Wraps a function so that it runs at most once per interval and all callers share the result.
  * @template Answer
  * @param {() => Answer} work
  * @param {number} interval

@@ -1,5 +1,5 @@
 'use strict';
-// The connection file: which channel, as whom, and where its nodes are (docs/start.md).
+// Reads the connection file: the channel, the client identity and the nodes (docs/start.md).
 
 const { X509Certificate } = require('node:crypto');
 const { readFileSync } = require('node:fs');
@@ -26,7 +26,7 @@ const { Signer, readIdentity } = require('./signer.js');
  */
 
 /**
- * What a connection file names, read. `tls` is missing without TLS.
+ * The loaded contents of a connection file. `tls` is absent without TLS.
  * @typedef {object} Connection
  * @property {Signer} signer
  * @property {string[]} addresses
@@ -35,7 +35,7 @@ const { Signer, readIdentity } = require('./signer.js');
  */
 
 /**
- * Reads the file and those that it names.
+ * Reads the connection file and the files that it refers to.
  * @param {string} path
  * @returns {Connection}
  */
@@ -56,7 +56,7 @@ function readConnectionFile(path) {
  */
 function open({ channel, genesis: genesisFile, identity, orderers, tls }, folder) {
   if (!channel || !identity?.msp_id || !identity.msp || !orderers?.length) {
-    throw new Error('channel, identity with msp_id and msp, or orderers are missing');
+    throw new Error('channel, identity (with msp_id and msp) and orderers are required');
   }
   const addresses = orderers.map((orderer) => orderer.address);
   /** @param {string | undefined} file */

@@ -6,18 +6,18 @@ const { dirname } = require('node:path');
 const { FileError } = require('./errors.js');
 
 /**
- * A place in a chain: the hash of the block's header identifies the chain, and the index in the block begins with 0.
+ * A position in a chain. The block header's hash identifies the chain, and the index in the block starts at 0.
  * @typedef {{ channel: string, block: number, hash: string, index: number }} Place
  */
 
-/** A file with the last transaction that an application has processed. The crate `sdk` reads and writes the same. */
+/** A file that stores the last transaction that an application processed. Compatible with the `sdk` crate. */
 class Cursor {
   #path;
   /** @type {Place | undefined} */
   place;
 
   /**
-   * Reads the file. If there is none, the first transaction of the channel comes next.
+   * Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
    * @param {string} path
    */
   constructor(path) {
@@ -30,18 +30,19 @@ class Cursor {
     }
     const { channel, block, hash, index } = this.place ?? {};
     const isPlace = typeof channel === 'string' && typeof hash === 'string';
-    if (!isPlace || !Number.isSafeInteger(block) || !Number.isSafeInteger(index)) throw this.#wrong('it is none');
+    if (!isPlace || !Number.isSafeInteger(block) || !Number.isSafeInteger(index))
+      throw this.#wrong('not a valid cursor file');
   }
 
   /**
-   * Saves that this transaction is done. Durable on return, which takes as long as the disk needs for a sync.
+   * Marks this transaction as processed. Blocks until the file is synced to disk.
    * @param {import('./client.js').Transaction} transaction
    */
   save(transaction) {
     const aside = `${this.#path}.new`;
     synced(aside, 'w', (file) => writeFileSync(file, JSON.stringify(transaction.place)));
     renameSync(aside, this.#path);
-    // The renaming is durable once the folder is synced.
+    // The rename is durable once the directory is synced.
     synced(dirname(this.#path), 'r', () => {});
     this.place = transaction.place;
   }
@@ -53,7 +54,7 @@ class Cursor {
 }
 
 /**
- * Opens a path for something that is durable on return.
+ * Opens a path, runs an operation on it, and syncs it before returning.
  * @param {string} path
  * @param {'r' | 'w'} mode
  * @param {(file: number) => void} work

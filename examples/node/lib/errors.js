@@ -1,7 +1,7 @@
 'use strict';
-// Errors for applications, by what they can do about them.
+// Error types, grouped by how an application can respond.
 
-/** All errors of this package. */
+/** Base class of all errors in this package. */
 class ClientError extends Error {
   /** @param {string} message @param {ErrorOptions} [options] */
   constructor(message, options) {
@@ -13,13 +13,13 @@ class ClientError extends Error {
 /** The connection file, a file that it names, or the cursor is unusable. Correct the file. */
 class FileError extends ClientError {}
 
-/** No orderer is of use at the moment. A submission is in no block. Try again. */
+/** No orderer is currently available. A submitted transaction was not ordered. Retry. */
 class UnavailableError extends ClientError {}
 
-/** The orderers refuse, and will do so again. Correct what the reason names; a submission is in no block. */
+/** The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause. */
 class RefusedError extends ClientError {}
 
-/** The orderers have another chain than the one that was followed. Check that the cursor is of this channel. */
+/** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */
 class UntrustedError extends ClientError {}
 
 /** The client was closed. Create a new one. */
@@ -29,7 +29,7 @@ class ClosedError extends ClientError {
   }
 }
 
-/** A submission may be in a block, or may still get there. Submitting the same signed transaction again is safe. */
+/** The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe. */
 class UnknownOutcomeError extends ClientError {
   /** @param {string} txId @param {string} reason */
   constructor(txId, reason) {

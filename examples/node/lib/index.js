@@ -1,5 +1,5 @@
 'use strict';
-// For applications on a channel: submit transactions, and follow what was committed.
+// Client library for submitting transactions to a channel and following committed transactions.
 
 const { Client } = require('./client.js');
 const { Cursor } = require('./cursor.js');

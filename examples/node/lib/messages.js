@@ -1,5 +1,5 @@
 'use strict';
-// The messages of Fabric's protocol, as far as a client needs them.
+// The subset of Fabric's protocol messages that a client needs.
 
 const { createHash } = require('node:crypto');
 
@@ -47,7 +47,7 @@ function varint(value) {
 }
 
 /**
- * Writes a message, given by the numbers of its fields.
+ * Encodes a message from a map of field numbers to values.
  * @param {Record<number, number | string | Uint8Array>} fields
  */
 function encode(fields) {
@@ -60,7 +60,7 @@ function encode(fields) {
   return Buffer.concat(parts);
 }
 
-/** A received message. The constructor throws if the bytes are none. */
+/** A decoded message. The constructor throws if the bytes are malformed. */
 class Message {
   /** @type {Map<number, (number | Buffer)[]>} */
   #fields = new Map();
@@ -79,7 +79,7 @@ class Message {
     }
   }
 
-  /** Numbers above 2^53 lose their last digits; a client needs none of them. */
+  /** Numbers above 2^53 lose precision, but a client needs none that large. */
   #readVarint() {
     let value = 0;
     for (let factor = 1; factor < 2 ** 70; factor *= 128) {
@@ -87,7 +87,7 @@ class Message {
       value += (digit % 128) * factor;
       if (digit < 128) return value;
     }
-    throw new RangeError('a number is too long');
+    throw new RangeError('varint is too long');
   }
 
   /** @param {number} kind */
@@ -96,14 +96,14 @@ class Message {
     if (kind === LENGTH_DELIMITED) return this.#read(this.#readVarint());
     if (kind === FIXED64) return this.#read(8);
     if (kind === FIXED32) return this.#read(4);
-    throw new RangeError('the message is none');
+    throw new RangeError('malformed message');
   }
 
   /** @param {number} size */
   #read(size) {
     const start = this.#at;
     this.#at += size;
-    if (this.#at > this.#content.length) throw new RangeError('the message is cut off, or is none');
+    if (this.#at > this.#content.length) throw new RangeError('truncated or malformed message');
     return this.#content.subarray(start, this.#at);
   }
 
@@ -147,7 +147,7 @@ function der(tag, content) {
   return Buffer.concat([Buffer.from([tag, content.length]), content]);
 }
 
-/** A block. Without its data if only the header was asked for. */
+/** A block. Has no data if only the header was requested. */
 class Block {
   /** @param {Buffer} content */
   constructor(content) {
@@ -159,7 +159,7 @@ class Block {
     this.entries = block.message(2).all(1);
     /** The first slot of the metadata: a value and its signatures. */
     this.metadata = new Message(block.message(3).all(1)[0] ?? Buffer.alloc(0));
-    /** Number of the config block in force. */
+    /** Number of the latest config block. */
     this.lastConfig = this.metadata.message(1).message(1).number(1);
   }
 
@@ -178,7 +178,7 @@ class Block {
     return der(0x30, Buffer.concat(fields));
   }
 
-  /** Whether the entries are those that the header names. */
+  /** Whether the entries match the header's data hash. */
   hasItsData() {
     return sha256(...this.entries).equals(this.dataHash);
   }
@@ -224,7 +224,7 @@ function ordererValue(configBlock, key) {
 }
 
 /**
- * How long the orderers of a channel wait for more envelopes before they cut a block, in milliseconds.
+ * Returns the batch timeout of a config block, in milliseconds.
  * @param {Block} configBlock
  */
 function batchTimeout(configBlock) {

@@ -10,16 +10,16 @@ const { Block, Message, Status, statusName } = require('./messages.js');
 
 // All times are in milliseconds.
 
-/** Longest time to connect. */
+/** Connection timeout. */
 const CONNECT = 5_000;
-/** Longest time without an answer. */
+/** Response timeout. */
 const SILENCE = 10_000;
-/** How long an envelope without an answer may still be ordered: orderers try for 60 seconds. */
+/** How long an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds. */
 const SETTLE = 65_000;
-/** The same once the orderer's process has ended: an election and a block, with the usual settings. */
+/** Replaces SETTLE if the orderer's process has exited: one election and one block, with default settings. */
 const SETTLE_WHEN_ENDED = 10_000;
 
-/** Starts of refusals after which the envelope is not ordered, and another orderer may accept it. */
+/** Prefixes of rejections after which the envelope is not ordered and another orderer may accept it. */
 const NOT_TAKEN = [
   'no Raft leader',
   'chain is stopped',
@@ -27,17 +27,17 @@ const NOT_TAKEN = [
   'intake is paused',
   'normal transactions are rejected',
 ];
-/** Start of refusals after which the envelope may be ordered at any time. */
+/** Prefix of rejections after which the envelope may still be ordered at any time. */
 const OUTCOME_UNKNOWN = 'outcome unknown';
 
-/** No further block came in the given time. */
+/** No new block arrived within the timeout. */
 class IdleError extends UnavailableError {}
 
 /** The orderer does not have the channel, or the block. */
 class NotFoundError extends RefusedError {}
 
 /**
- * What became of an envelope. It may still be ordered for `pending` milliseconds.
+ * The result of a broadcast. The envelope may still be ordered for `pending` milliseconds.
  * @typedef {{ status: number, reason: string, pending: number }} Answer
  */
 
@@ -49,8 +49,8 @@ class Orderer {
   #connect;
   #client;
   /**
-   * A connection without calls. When a process ends while Node.js writes to it, HTTP/2 may miss that for good; here nothing is
-   * written.
+   * An idle connection that detects when the orderer exits. HTTP/2 can miss the exit permanently if it happens during a
+   * write, so nothing is written to this connection.
    */
   #idle;
   /** @type {Set<grpc.ClientDuplexStream<Buffer, Buffer>>} */
@@ -72,7 +72,7 @@ class Orderer {
     let credentials = grpc.credentials.createInsecure();
     if (tls) {
       const name = tls.serverName ?? this.host;
-      // Node.js sends no address as the name of a server, and warns of it. It is checked all the same.
+      // Node.js warns about an IP address as the server name and does not send it. It is still verified.
       options['grpc.ssl_target_name_override'] = isIP(name) ? 'localhost' : name;
       credentials = grpc.credentials.createSsl(tls.ca, tls.key, tls.certificate, {
         checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),
@@ -111,7 +111,7 @@ class Orderer {
     } catch (error) {
       return this.#judge(Status.SERVICE_UNAVAILABLE, this.#describe(error));
     }
-    return this.#judge(Status.SERVICE_UNAVAILABLE, `${this.address} ended the stream without an answer`);
+    return this.#judge(Status.SERVICE_UNAVAILABLE, `${this.address} closed the stream without a response`);
   }
 
   /**
@@ -128,7 +128,7 @@ class Orderer {
   }
 
   /**
-   * Asks for blocks.
+   * Requests blocks.
    * @param {Buffer} request
    * @param {number} timeMax
    * @returns {AsyncGenerator<Block, void>}
@@ -140,7 +140,7 @@ class Orderer {
         const status = message.number(1);
         if (status === Status.SUCCESS) return;
         if (status === Status.SERVICE_UNAVAILABLE) {
-          throw new UnavailableError(`${this.address} does not order the channel at the moment`);
+          throw new UnavailableError(`${this.address} is not currently ordering the channel`);
         }
         const Refusal = status === Status.NOT_FOUND ? NotFoundError : RefusedError;
         if (status) throw new Refusal(`${this.address} delivers no blocks: ${statusName(status)}`);
@@ -156,7 +156,7 @@ class Orderer {
   }
 
   /**
-   * Asks for one block.
+   * Requests one block.
    * @param {Buffer} request
    * @param {number} timeMax
    */
@@ -166,7 +166,7 @@ class Orderer {
   }
 
   /**
-   * The answers to one request. The call ends when nobody reads them any more.
+   * Yields the responses to one request. The call is cancelled when the caller stops reading.
    * @param {'Broadcast' | 'Deliver'} method
    * @param {Buffer} request
    * @param {number} timeMax
@@ -194,7 +194,7 @@ class Orderer {
     return `${this.address}: ${isServiceError(error) ? error.details : error}`;
   }
 
-  /** Connects if necessary. What is sent without a connection cannot be told from what was lost. */
+  /** Connects if necessary. Without this, a message that was never sent would look like a lost one. */
   async #isConnected() {
     const deadline = Date.now() + CONNECT;
     const areReady = await Promise.all([this.#client, this.#idle].map((client) => isReady(client, deadline)));
@@ -210,18 +210,18 @@ class Orderer {
     return true;
   }
 
-  /** Gives up the calls of a connection that has ended. */
+  /** Cancels the calls of a closed connection. */
   #reconnect() {
     this.#client.close();
     this.#client = this.#connect();
     for (const stream of this.#streams) stream.cancel();
   }
 
-  /** Whether nobody listens there any more. Systems end that some milliseconds after the connections. */
+  /** Returns whether the port is closed. The OS closes a listener a few milliseconds after its connections. */
   async #hasEnded() {
     for (const pause of [10, 100, 200, 300, 500, 0]) {
       const code = await this.#connectingFails();
-      // A listener that closes resets the connections that nobody has accepted.
+      // A closing listener resets the connections that it has not accepted.
       if (code && code !== 'ECONNRESET') return code === 'ECONNREFUSED';
       await sleep(pause);
     }
@@ -245,7 +245,7 @@ class Orderer {
 }
 
 /**
- * Connects, and says whether that was possible.
+ * Connects and returns whether it succeeded.
  * @param {grpc.Client} client
  * @param {number} deadline
  */

@@ -1,5 +1,5 @@
 'use strict';
-// Makes and signs envelopes.
+// Builds and signs envelopes.
 
 const { X509Certificate, createPrivateKey, sign } = require('node:crypto');
 const { readFileSync, readdirSync } = require('node:fs');
@@ -59,7 +59,7 @@ function parseFiles(folder, parse) {
 }
 
 /**
- * SHA-256 of both in hex.
+ * Returns the SHA-256 of the nonce and the creator, in hex.
  * @param {Uint8Array} nonce
  * @param {Uint8Array} creator
  */
@@ -116,10 +116,10 @@ class Signer {
   #sign(message) {
     const { key, order } = this.#identity;
     if (!order) return sign(null, message, key);
-    // Orderers accept only the lower half of the values of S, so this takes two attempts on average.
+    // Orderers accept only low S values, so this takes two attempts on average.
     for (;;) {
       const signature = sign('sha256', message, key);
-      // DER: a sequence, whose length takes an extra byte from 128 on, of the integers R and S.
+      // DER: a sequence of the integers R and S. Its length takes an extra byte if it is 128 or more.
       const rStart = signature.readUInt8(1) < 0x80 ? 4 : 5;
       const s = BigInt(`0x${signature.toString('hex', rStart + signature.readUInt8(rStart - 1) + 2)}`);
       if (s <= order / 2n) return signature;

@@ -1,5 +1,5 @@
 'use strict';
-// Decides which blocks to believe. Raft orderers are trusted; no member of a BFT channel is believed alone.
+// Block verification. Raft orderers are trusted, but no single member of a BFT channel is.
 
 const { X509Certificate, verify } = require('node:crypto');
 const { UnavailableError, UntrustedError } = require('./errors.js');
@@ -8,9 +8,9 @@ const { Message, bftConsenters } = require('./messages.js');
 /** @typedef {import('./messages.js').Block} Block */
 /** @typedef {Map<number, Buffer>} Consenters Certificates by id; empty unless the type is BFT. */
 
-/** A block may have so many signatures, or four for each consenter. */
+/** A block may have this many signatures, or four per consenter. */
 const SIGNATURES_MAX_FLOOR = 64;
-/** Start of a nonce that names the view of its signature. */
+/** Prefix of a nonce that identifies the view of its signature. */
 const MADE_FOR = Buffer.from('for view');
 
 /**
@@ -31,7 +31,7 @@ function channelOf(block) {
 }
 
 /**
- * The state of a client's knowledge about the consensus of its channel.
+ * The client's knowledge of its channel's consensus type and consenters.
  * @template Node
  */
 class Trust {
@@ -57,13 +57,13 @@ class Trust {
     this.#mostConsenters = genesis ? bftConsenters(genesis).size : 0;
   }
 
-  /** Whether the genesis block or any node has shown a config of type BFT. That never changes back. */
+  /** Whether the genesis block or any node has shown a BFT config. Once true, it stays true. */
   get isBft() {
     return this.#mostConsenters > 0;
   }
 
   /**
-   * Reads the configs that the newest blocks of some nodes name. `members` nodes may have the channel.
+   * Reads the configs that the nodes' newest blocks refer to. Up to `members` nodes may have the channel.
    * @param {{ orderer: Node, newest: Block }[]} found
    * @param {number} members
    */
@@ -79,12 +79,12 @@ class Trust {
     const answers = results.filter((result) => result.status === 'fulfilled').length;
     // A single member could hide a migration to BFT.
     if (!this.isBft && answers <= faultyMax(members)) {
-      throw new UnavailableError(`too few orderers answer to believe them: ${answers} of ${members}`);
+      throw new UnavailableError(`too few orderers responded to be trusted: ${answers} of ${members}`);
     }
   }
 
   /**
-   * Rejects unless `block` is proven. `source` has delivered it, and is asked for the configs.
+   * Rejects unless `block` is verified. Configs are fetched from `source`, which delivered the block.
    * @param {Block} block
    * @param {Node} source
    */
@@ -101,7 +101,7 @@ class Trust {
   /** @param {Block} block @param {Node} source */
   async #prove(block, source) {
     if (!block.hasItsData() || !block.isWellFormed()) {
-      throw new UntrustedError(`block ${block.number} does not have the data that its header names`);
+      throw new UntrustedError(`block ${block.number} does not match the data hash in its header`);
     }
     const consenters = await this.#signers(block, source);
     if (consenters.size) {
@@ -136,7 +136,7 @@ class Trust {
     if (known) return known;
     const config = await this.#fetch(source, number);
     if (config.number !== number || !config.isConfig()) {
-      throw new UntrustedError(`block ${number} is named as a config block, and is none`);
+      throw new UntrustedError(`block ${number} is referenced as a config block but is not one`);
     }
     await this.#prove(config, source);
     const consenters = bftConsenters(config);
@@ -145,7 +145,7 @@ class Trust {
   }
 
   /**
-   * Block 0 and blocks from before a migration have no quorum: more nodes must have them than may be faulty.
+   * Block 0 and blocks from before a migration have no quorum signatures, so f + 1 nodes must confirm them.
    * @param {Block} block
    */
   async #confirm(block) {
@@ -159,7 +159,7 @@ class Trust {
       if (same >= needed) return;
     }
     const Kind = other >= needed ? UntrustedError : UnavailableError;
-    throw new Kind(`${same} orderers confirm block ${block.number}, and ${needed} must`);
+    throw new Kind(`${same} orderers confirm block ${block.number}, but ${needed} are required`);
   }
 }
 

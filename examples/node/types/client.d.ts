@@ -1,7 +1,7 @@
 export type Block = import("./messages.js").Block;
 export type Place = import("./cursor.js").Place;
 /**
- * A transaction that can be submitted again until it is in a block; it gets there once.
+ * A transaction that is safe to resubmit until it is in a block. It is ordered only once.
  */
 export type SignedTransaction = {
     txId: string;
@@ -10,7 +10,7 @@ export type SignedTransaction = {
     type: number;
     envelope: Buffer;
     /**
-     * It is in no block before this one. Missing: it was never sent.
+     * The earliest block that can contain it. Absent if it was never sent.
      */
     firstBlock?: number | undefined;
     /**
@@ -18,7 +18,7 @@ export type SignedTransaction = {
      */
     pendingUntil: number;
     /**
-     * Why it is not known whether it is in a block.
+     * Why the outcome is unknown.
      */
     doubt: string;
     isOrdered: boolean;
@@ -34,16 +34,16 @@ export type Transaction = {
     place: Place;
 };
 /**
- * A transaction that can be submitted again until it is in a block; it gets there once.
+ * A transaction that is safe to resubmit until it is in a block. It is ordered only once.
  * @typedef {object} SignedTransaction
  * @property {string} txId
  * @property {Buffer} data
  * @property {Buffer} nonce
  * @property {number} type
  * @property {Buffer} envelope
- * @property {number} [firstBlock] It is in no block before this one. Missing: it was never sent.
+ * @property {number} [firstBlock] The earliest block that can contain it. Absent if it was never sent.
  * @property {number} pendingUntil Until when an orderer may put it into a block; 0 if none can.
- * @property {string} doubt Why it is not known whether it is in a block.
+ * @property {string} doubt Why the outcome is unknown.
  * @property {boolean} isOrdered
  */
 /**
@@ -52,7 +52,7 @@ export type Transaction = {
  */
 export class Client {
     /**
-     * Reads a connection file. `patience` is the longest time in milliseconds without success, for any call.
+     * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
      * @param {string} connectionFile
      * @param {{ patience?: number }} [options]
      */
@@ -61,23 +61,24 @@ export class Client {
     });
     /** Closes the connections, which ends `follow`. Safe to call twice. */
     close(): void;
-    /** How many blocks the channel has. Following from this number on delivers new transactions only. */
+    /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
     height(): Promise<number>;
     /**
-     * Signs a transaction without sending it. Its id finds it if your program ends before the answer.
+     * Signs a transaction without sending it. Save its ID to find it if your program exits before the response.
      * @param {string | Uint8Array} data
      * @returns {SignedTransaction}
      */
     sign(data: string | Uint8Array): SignedTransaction;
     /**
-     * Submits a transaction, and resolves to its id once it is in a block, where it gets once.
+     * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
      *
-     * If an orderer fails with it, it is looked for in the blocks, and sent again only if it cannot come any more.
+     * If an orderer fails, the client searches the blocks for the transaction, and resends it only when the earlier
+     * attempt can no longer be ordered.
      * @param {string | Uint8Array | SignedTransaction} data
      */
     submit(data: string | Uint8Array | SignedTransaction): Promise<string>;
     /**
-     * The transactions from a block on, or behind a cursor, in order and each once; waits for new ones.
+     * Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
      *
      * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
      * not ordering. After an error, follow again from the cursor.

@@ -17,7 +17,7 @@ export type Settings = {
     }[];
 };
 /**
- * What a connection file names, read. `tls` is missing without TLS.
+ * The loaded contents of a connection file. `tls` is absent without TLS.
  */
 export type Connection = {
     signer: Signer;
@@ -46,7 +46,7 @@ export type Connection = {
  * @property {{ address: string }[]} orderers
  */
 /**
- * What a connection file names, read. `tls` is missing without TLS.
+ * The loaded contents of a connection file. `tls` is absent without TLS.
  * @typedef {object} Connection
  * @property {Signer} signer
  * @property {string[]} addresses
@@ -54,7 +54,7 @@ export type Connection = {
  * @property {{ ca: Buffer, certificate: Buffer | null, key: Buffer | null, serverName?: string }} [tls]
  */
 /**
- * Reads the file and those that it names.
+ * Reads the connection file and the files that it refers to.
  * @param {string} path
  * @returns {Connection}
  */

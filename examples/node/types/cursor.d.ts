@@ -1,5 +1,5 @@
 /**
- * A place in a chain: the hash of the block's header identifies the chain, and the index in the block begins with 0.
+ * A position in a chain. The block header's hash identifies the chain, and the index in the block starts at 0.
  */
 export type Place = {
     channel: string;
@@ -8,20 +8,20 @@ export type Place = {
     index: number;
 };
 /**
- * A place in a chain: the hash of the block's header identifies the chain, and the index in the block begins with 0.
+ * A position in a chain. The block header's hash identifies the chain, and the index in the block starts at 0.
  * @typedef {{ channel: string, block: number, hash: string, index: number }} Place
  */
-/** A file with the last transaction that an application has processed. The crate `sdk` reads and writes the same. */
+/** A file that stores the last transaction that an application processed. Compatible with the `sdk` crate. */
 export class Cursor {
     /**
-     * Reads the file. If there is none, the first transaction of the channel comes next.
+     * Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
      * @param {string} path
      */
     constructor(path: string);
     /** @type {Place | undefined} */
     place: Place | undefined;
     /**
-     * Saves that this transaction is done. Durable on return, which takes as long as the disk needs for a sync.
+     * Marks this transaction as processed. Blocks until the file is synced to disk.
      * @param {import('./client.js').Transaction} transaction
      */
     save(transaction: import("./client.js").Transaction): void;

@@ -1,4 +1,4 @@
-/** All errors of this package. */
+/** Base class of all errors in this package. */
 export class ClientError extends Error {
     /** @param {string} message @param {ErrorOptions} [options] */
     constructor(message: string, options?: ErrorOptions);
@@ -10,18 +10,18 @@ export class ClosedError extends ClientError {
 /** The connection file, a file that it names, or the cursor is unusable. Correct the file. */
 export class FileError extends ClientError {
 }
-/** The orderers refuse, and will do so again. Correct what the reason names; a submission is in no block. */
+/** The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause. */
 export class RefusedError extends ClientError {
 }
-/** No orderer is of use at the moment. A submission is in no block. Try again. */
+/** No orderer is currently available. A submitted transaction was not ordered. Retry. */
 export class UnavailableError extends ClientError {
 }
-/** A submission may be in a block, or may still get there. Submitting the same signed transaction again is safe. */
+/** The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe. */
 export class UnknownOutcomeError extends ClientError {
     /** @param {string} txId @param {string} reason */
     constructor(txId: string, reason: string);
     txId: string;
 }
-/** The orderers have another chain than the one that was followed. Check that the cursor is of this channel. */
+/** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */
 export class UntrustedError extends ClientError {
 }

@@ -1,4 +1,4 @@
-/** A block. Without its data if only the header was asked for. */
+/** A block. Has no data if only the header was requested. */
 export class Block {
     /** @param {Buffer} content */
     constructor(content: Buffer);
@@ -8,13 +8,13 @@ export class Block {
     entries: Buffer<ArrayBufferLike>[];
     /** The first slot of the metadata: a value and its signatures. */
     metadata: Message;
-    /** Number of the config block in force. */
+    /** Number of the latest config block. */
     lastConfig: number;
     /** SHA-256 of the header, to which the next block links. */
     hash(): NonSharedBuffer;
     /** The header in DER. */
     headerBytes(): Buffer<ArrayBuffer>;
-    /** Whether the entries are those that the header names. */
+    /** Whether the entries match the header's data hash. */
     hasItsData(): boolean;
     /** Whether its only entry is a config. */
     isConfig(): boolean;
@@ -27,7 +27,7 @@ export namespace HeaderType {
     let ENDORSER_TRANSACTION: number;
     let DELIVER_SEEK_INFO: number;
 }
-/** A received message. The constructor throws if the bytes are none. */
+/** A decoded message. The constructor throws if the bytes are malformed. */
 export class Message {
     /** @param {Buffer} content */
     constructor(content: Buffer);
@@ -65,7 +65,7 @@ export namespace Status {
     let SERVICE_UNAVAILABLE: number;
 }
 /**
- * How long the orderers of a channel wait for more envelopes before they cut a block, in milliseconds.
+ * Returns the batch timeout of a config block, in milliseconds.
  * @param {Block} configBlock
  */
 export function batchTimeout(configBlock: Block): number;
@@ -76,7 +76,7 @@ export function batchTimeout(configBlock: Block): number;
  */
 export function bftConsenters(configBlock: Block): Map<number, Buffer>;
 /**
- * Writes a message, given by the numbers of its fields.
+ * Encodes a message from a map of field numbers to values.
  * @param {Record<number, number | string | Uint8Array>} fields
  */
 export function encode(fields: Record<number, number | string | Uint8Array>): Buffer<ArrayBuffer>;

@@ -1,14 +1,14 @@
 /**
- * What became of an envelope. It may still be ordered for `pending` milliseconds.
+ * The result of a broadcast. The envelope may still be ordered for `pending` milliseconds.
  */
 export type Answer = {
     status: number;
     reason: string;
     pending: number;
 };
-/** Longest time to connect. */
+/** Connection timeout. */
 export const CONNECT: 5000;
-/** No further block came in the given time. */
+/** No new block arrived within the timeout. */
 export class IdleError extends UnavailableError {
 }
 /** The orderer does not have the channel, or the block. */
@@ -33,23 +33,23 @@ export class Orderer {
      */
     submit(envelope: Buffer): Promise<Answer>;
     /**
-     * Asks for blocks.
+     * Requests blocks.
      * @param {Buffer} request
      * @param {number} timeMax
      * @returns {AsyncGenerator<Block, void>}
      */
     deliver(request: Buffer, timeMax: number): AsyncGenerator<Block, void>;
     /**
-     * Asks for one block.
+     * Requests one block.
      * @param {Buffer} request
      * @param {number} timeMax
      */
     block(request: Buffer, timeMax: number): Promise<Block>;
     #private;
 }
-/** How long an envelope without an answer may still be ordered: orderers try for 60 seconds. */
+/** How long an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds. */
 export const SETTLE: 65000;
-/** Longest time without an answer. */
+/** Response timeout. */
 export const SILENCE: 10000;
 import { UnavailableError } from "./errors.js";
 import { RefusedError } from "./errors.js";

@@ -41,7 +41,7 @@ export class Signer {
  */
 export function readIdentity(mspId: string, folder: string): Identity;
 /**
- * SHA-256 of both in hex.
+ * Returns the SHA-256 of the nonce and the creator, in hex.
  * @param {Uint8Array} nonce
  * @param {Uint8Array} creator
  */

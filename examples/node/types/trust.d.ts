@@ -4,7 +4,7 @@ export type Block = import("./messages.js").Block;
  */
 export type Consenters = Map<number, Buffer>;
 /**
- * The state of a client's knowledge about the consensus of its channel.
+ * The client's knowledge of its channel's consensus type and consenters.
  * @template Node
  */
 export class Trust<Node> {
@@ -14,10 +14,10 @@ export class Trust<Node> {
      * @param {(node: Node, number: number) => Promise<Block>} fetch Resolves to the block with a number from a node.
      */
     constructor(nodes: Node[], genesis: Block | undefined, fetch: (node: Node, number: number) => Promise<Block>);
-    /** Whether the genesis block or any node has shown a config of type BFT. That never changes back. */
+    /** Whether the genesis block or any node has shown a BFT config. Once true, it stays true. */
     get isBft(): boolean;
     /**
-     * Reads the configs that the newest blocks of some nodes name. `members` nodes may have the channel.
+     * Reads the configs that the nodes' newest blocks refer to. Up to `members` nodes may have the channel.
      * @param {{ orderer: Node, newest: Block }[]} found
      * @param {number} members
      */
@@ -26,7 +26,7 @@ export class Trust<Node> {
         newest: Block;
     }[], members: number): Promise<void>;
     /**
-     * Rejects unless `block` is proven. `source` has delivered it, and is asked for the configs.
+     * Rejects unless `block` is verified. Configs are fetched from `source`, which delivered the block.
      * @param {Block} block
      * @param {Node} source
      */

@@ -1,4 +1,4 @@
-"""For applications on a channel: submit transactions, and follow what was committed.
+"""Client library for submitting transactions to a channel and following committed transactions.
 
 with Client("connection.json") as client:
     transaction = client.sign("hello")

@@ -1,4 +1,4 @@
-"""The client of a channel, over any of its orderers."""
+"""A channel client that fails over between orderers."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from .signer import transaction_id
 from .trust import Trust, faulty_max
 
 PAUSE = 0.2
-"""Seconds between looks for something that is not there yet."""
+"""Polling interval, in seconds."""
 FOR_EVER = 2**64 - 1
 STREAM = 60.0
-"""Seconds after which blocks are asked for anew, from the orderer that has most: the present one may have stalled."""
+"""Seconds until the block stream is reopened on the most advanced orderer, in case the current one has stalled."""
 
 AnyClient = TypeVar("AnyClient", bound="Client")
 
 
 @dataclass
 class SignedTransaction:
-    """A transaction that can be submitted again until it is in a block; it gets there once."""
+    """A transaction that is safe to resubmit until it is in a block. It is ordered only once."""
 
     tx_id: str
     data: bytes = field(repr=False)
@@ -39,11 +39,11 @@ class SignedTransaction:
     kind: HeaderType = field(repr=False)
     envelope: bytes = field(repr=False)
     first_block: int | None = None
-    """It is in no block before this one. None: it was never sent."""
+    """The earliest block that can contain the transaction. None if it was never sent."""
     pending_until: float = 0.0
-    """Until when an orderer may put it into a block, by the monotonic clock."""
+    """Monotonic time until which an orderer may still order the transaction."""
     doubt: str = ""
-    """Why it is not known whether it is in a block."""
+    """Why the outcome is unknown."""
     is_ordered: bool = False
 
 
@@ -67,7 +67,7 @@ class Client:
     """The client of a channel. It is thread-safe, and a context manager that closes it."""
 
     def __init__(self, connection_file: str | Path, *, patience: float = 180.0) -> None:
-        """Reads a connection file. `patience` is the longest time in seconds without success, for any call."""
+        """Reads a connection file. `patience` is the timeout in seconds for any call that makes no progress."""
         file = ConnectionFile.read(Path(connection_file))
         self._signer = file.signer
         self._orderers = [Orderer(address, file.credentials, file.server_name) for address in file.addresses]
@@ -95,20 +95,21 @@ class Client:
             orderer.close()
 
     def height(self) -> int:
-        """How many blocks the channel has. Following from this number on delivers new transactions only."""
+        """Returns the number of blocks in the channel. Following from this number delivers only new transactions."""
         return self._height(time.monotonic() + self._patience)
 
     def sign(self, data: bytes | str) -> SignedTransaction:
-        """Signs a transaction without sending it. Its id finds it if your program ends before the answer."""
+        """Signs a transaction without sending it. Save its ID to find it if your program exits before the response."""
         data = data.encode() if isinstance(data, str) else data
         nonce = secrets.token_bytes(24)
         envelope = self._signer.envelope(self._kind, data, nonce)
         return SignedTransaction(self._signer.tx_id(nonce), data, nonce, self._kind, envelope)
 
     def submit(self, data: bytes | str | SignedTransaction) -> str:
-        """Submits a transaction, and returns its id once it is in a block, where it gets once.
+        """Submits a transaction and returns its ID once it is in a block. It is ordered only once.
 
-        If an orderer fails with it, it is looked for in the blocks, and sent again only if it cannot come any more.
+        If an orderer fails, the client searches the blocks for the transaction, and resends it only when the earlier
+        attempt can no longer be ordered.
         """
         transaction = data if isinstance(data, SignedTransaction) else self.sign(data)
         deadline = time.monotonic() + self._patience
@@ -123,9 +124,9 @@ class Client:
                 break
             self._preferred = (node + 1) % len(self._orderers)
             if answer.status == Status.SUCCESS:
-                # One member's answer proves nothing: only the block does.
+                # A single member's response proves nothing, so wait for the block.
                 transaction.pending_until = time.monotonic() + SETTLE
-                transaction.doubt = "it was acknowledged, and is in no block with the signatures of a quorum yet"
+                transaction.doubt = "it was acknowledged but is not yet in a block signed by a quorum"
             elif answer.status != Status.SERVICE_UNAVAILABLE:
                 refusals += 1
                 self._check_refusal(answer, transaction, refusals)
@@ -136,7 +137,7 @@ class Client:
         return transaction.tx_id
 
     def follow(self, start: int | Cursor = 0) -> Iterator[Transaction]:
-        """Yields the transactions from a block on, or behind a cursor, in order and each once; waits for new ones.
+        """Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
 
         Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel
         is not ordering. After an error, follow again from the cursor.
@@ -144,35 +145,35 @@ class Client:
         place = start.place if isinstance(start, Cursor) else None
         first = start if isinstance(start, int) else place.block if place else 0
         if place and place.channel != self._signer.channel:
-            raise UntrustedError(f"the cursor is of channel {place.channel}")
+            raise UntrustedError(f"the cursor belongs to channel {place.channel}")
         for block in self._follow_blocks(first):
             if place and block.number == place.block and block.hash().hex() != place.hash:
-                raise UntrustedError(f"block {block.number} is not the one in which the cursor stands")
+                raise UntrustedError(f"block {block.number} does not match the cursor's block hash")
             done = place.index if place and block.number == place.block else -1
             for transaction in _transactions(self._signer.channel, block):
                 if transaction.place.index > done:
                     yield transaction
 
     def _send(self, orderer: Orderer, transaction: SignedTransaction) -> Answer:
-        # Noted first: whoever breaks this off may submit the same transaction again.
+        # Recorded before sending, because a caller that interrupts this may resubmit the transaction.
         transaction.pending_until = time.monotonic() + SILENCE + SETTLE
-        transaction.doubt = "it was broken off"
+        transaction.doubt = "the submission was interrupted"
         answer = orderer.submit(transaction.envelope)
         transaction.pending_until = time.monotonic() + answer.pending if answer.pending else 0.0
         transaction.doubt = answer.reason
         return answer
 
     def _check_refusal(self, answer: Answer, transaction: SignedTransaction, refusals: int) -> None:
-        """Raises the refusal, unless another orderer or another header may help."""
+        """Raises the rejection, unless another orderer or header type may succeed."""
         if "endorser transactions" in answer.reason and transaction.kind is HeaderType.MESSAGE:
-            # A BFT channel orders nothing else. The id stays, since the nonce does.
+            # A BFT channel orders only this type. The ID is unchanged because the nonce is.
             self._kind = transaction.kind = HeaderType.ENDORSER_TRANSACTION
             transaction.envelope = self._signer.envelope(self._kind, transaction.data, transaction.nonce)
         elif "channel does not exist" not in answer.reason or refusals >= len(self._orderers):
             raise RefusedError(f"refused with {status_name(answer.status)}: {answer.reason}")
 
     def _finds(self, transaction: SignedTransaction, deadline: float) -> bool:
-        """Looks for it in the blocks, for as long as an earlier attempt may put it there."""
+        """Searches the blocks for the transaction for as long as an earlier attempt may still be ordered."""
         batch_timeout: float | None = None
         while transaction.pending_until:
             try:
@@ -194,7 +195,7 @@ class Client:
         return False
 
     def _is_found(self, transaction: SignedTransaction) -> bool:
-        """Whether it is in a block that was not looked at yet."""
+        """Returns whether the transaction is in a block that has not been searched yet."""
         orderer, newest = self._choose_once()
         first = transaction.first_block or 0
         if first <= newest.number:
@@ -245,7 +246,7 @@ class Client:
         return only_block(orderer.deliver(self._seek(number, number, best_effort=True), SILENCE))
 
     def _batch_timeout(self) -> float:
-        """For how many seconds the channel may hold an envelope back before it cuts a block."""
+        """Returns the channel's batch timeout in seconds."""
         orderer, newest = self._choose_once()
         config = only_block(block for block, _ in self._deliver(orderer, newest.last_config, newest.last_config))
         return batch_timeout(config)
@@ -257,12 +258,12 @@ class Client:
             try:
                 orderer, newest, is_ordering = self._choose_reader()
                 if number > newest.number + 1:
-                    raise UnavailableError(f"the newest block is {newest.number}, and block {number} comes later")
+                    raise UnavailableError(f"block {number} is not available yet: the newest block is {newest.number}")
                 if is_ordering and number > newest.number:
                     heard = time.monotonic()
                 elif not is_ordering and time.monotonic() - heard >= self._patience:
                     raise UnavailableError(
-                        "no orderer orders the channel at the moment; all blocks that they have were read"
+                        "no orderer is currently ordering the channel; all available blocks have been read"
                     )
                 for block, source in self._deliver(orderer, number, FOR_EVER, best_effort=not is_ordering):
                     self._check(previous, block, number, source)
@@ -278,7 +279,7 @@ class Client:
                 time.sleep(PAUSE)
 
     def _choose_reader(self) -> tuple[Orderer, Block, bool]:
-        """An orderer, its newest block, and whether it orders the channel at the moment, which is preferred."""
+        """Returns an orderer, its newest block, and whether it is ordering the channel. Prefers one that is."""
         try:
             return *self._choose(), True
         except UnavailableError:
@@ -294,7 +295,7 @@ class Client:
                 time.sleep(PAUSE)
 
     def _choose_once(self) -> tuple[Orderer, Block]:
-        """The same for all threads that ask within a moment."""
+        """Returns a result that is shared by all threads that ask at about the same time."""
         with self._lock:
             if time.monotonic() - self._newest_at >= PAUSE:
                 self._newest_at = time.monotonic()
@@ -307,7 +308,7 @@ class Client:
             return self._newest
 
     def _choose(self, best_effort: bool = False) -> tuple[Orderer, Block]:
-        """The orderer that has the newest block, and its header. `best_effort`: also if it may lack the newest ones."""
+        """Returns the most advanced orderer and its newest header. `best_effort` allows orderers that may lag."""
         request = self._seek(None, None, best_effort=best_effort)
         asked = [(orderer, orderer.deliver(request, CONNECT)) for orderer in self._orderers]
         found: dict[Orderer, Block] = {}
@@ -324,11 +325,11 @@ class Client:
             usable.sort(key=lambda item: -item[1].number)
             # Faulty members may claim any height.
             return usable[min(faulty_max(members), len(usable) - 1) if self._trust.is_bft else 0]
-        # Only what is passing makes it worth trying again.
+        # Only transient errors are worth retrying.
         raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
 
     def _seek(self, first: int | None, last: int | None, *, best_effort: bool = False) -> bytes:
-        """A request for blocks. None: the newest one."""
+        """Builds a request for blocks. None stands for the newest block."""
         start, stop = (encode({1: b""} if number is None else {3: encode({1: number})}) for number in (first, last))
         seek = encode({1: start, 2: stop, 4: int(best_effort), 5: int(first is None)})
         return self._signer.envelope(HeaderType.DELIVER_SEEK_INFO, seek, secrets.token_bytes(24))

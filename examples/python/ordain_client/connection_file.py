@@ -1,4 +1,4 @@
-"""The connection file: which channel, as whom, and where its nodes are (docs/start.md)."""
+"""Reads the connection file: the channel, the client identity and the nodes (docs/start.md)."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from .signer import Signer, read_identity
 
 @dataclass(frozen=True)
 class ConnectionFile:
-    """What a connection file names, read."""
+    """The loaded contents of a connection file."""
 
     signer: Signer
     addresses: list[str]
     credentials: grpc.ChannelCredentials | None
-    """None: without TLS."""
+    """None if TLS is disabled."""
     server_name: str | None
     genesis: Block | None
 
     @classmethod
     def read(cls, path: Path) -> ConnectionFile:
-        """Reads the file and those that it names."""
+        """Reads the connection file and the files that it refers to."""
         try:
             settings = json.loads(path.read_text(encoding="utf-8-sig"))
             return cls._of(settings, path.parent)

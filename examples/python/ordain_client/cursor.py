@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Place:
-    """A place in a chain."""
+    """A position in a chain."""
 
     channel: str
     block: int
@@ -27,10 +27,10 @@ class Place:
 
 
 class Cursor:
-    """A file with the last transaction that an application has processed. The crate `sdk` reads and writes the same."""
+    """A file that stores the last transaction that an application processed. Compatible with the `sdk` crate."""
 
     def __init__(self, path: str | Path) -> None:
-        """Reads the file. If there is none, the first transaction of the channel comes next."""
+        """Reads the file. If it does not exist, the cursor starts at the channel's first transaction."""
         self._path = Path(path)
         self.place: Place | None = None
         try:
@@ -43,14 +43,14 @@ class Cursor:
         self.place = place
 
     def save(self, transaction: Transaction) -> None:
-        """Saves that this transaction is done. Durable on return, which takes as long as the disk needs for a sync."""
+        """Marks this transaction as processed. Blocks until the file is synced to disk."""
         aside = self._path.with_name(self._path.name + ".new")
         with aside.open("w", encoding="utf-8") as file:
             json.dump(asdict(transaction.place), file)
             file.flush()
             os.fsync(file.fileno())
         aside.replace(self._path)
-        # The renaming is durable once the folder is synced.
+        # The rename is durable once the directory is synced.
         folder = os.open(self._path.parent, os.O_RDONLY)
         try:
             os.fsync(folder)

@@ -1,8 +1,8 @@
-"""Errors for applications, by what they can do about them."""
+"""Error types, grouped by how an application can respond."""
 
 
 class ClientError(Exception):
-    """All errors of this package."""
+    """Base class of all errors in this package."""
 
 
 class FileError(ClientError):
@@ -10,15 +10,15 @@ class FileError(ClientError):
 
 
 class UnavailableError(ClientError):
-    """No orderer is of use at the moment. A submission is in no block. Try again."""
+    """No orderer is currently available. A submitted transaction was not ordered. Retry."""
 
 
 class RefusedError(ClientError):
-    """The orderers refuse, and will do so again. Correct what the reason names; a submission is in no block."""
+    """The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause."""
 
 
 class UntrustedError(ClientError):
-    """The orderers have another chain than the one that was followed. Check that the cursor is of this channel."""
+    """The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel."""
 
 
 class ClosedError(ClientError):
@@ -29,7 +29,7 @@ class ClosedError(ClientError):
 
 
 class UnknownOutcomeError(ClientError):
-    """A submission may be in a block, or may still get there. Submitting the same signed transaction again is safe."""
+    """The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe."""
 
     def __init__(self, tx_id: str, reason: str) -> None:
         super().__init__(

@@ -42,7 +42,7 @@ class HeaderType(IntEnum):
 
 
 def encode(fields: Mapping[int, int | str | bytes]) -> bytes:
-    """Writes a message, given by the numbers of its fields."""
+    """Encodes a message from a map of field numbers to values."""
     parts = []
     for number, value in fields.items():
         if isinstance(value, int):
@@ -62,7 +62,7 @@ def _varint(value: int) -> bytes:
 
 
 class Message:
-    """A received message. Raises ValueError if the bytes are none."""
+    """A decoded message. Raises ValueError if the bytes are malformed."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
@@ -81,7 +81,7 @@ class Message:
             if digit <= 0x7F:
                 return value
             if shift > 63:
-                raise ValueError("a number is too long")
+                raise ValueError("varint is too long")
 
     def _read_value(self, kind: int) -> int | bytes:
         if kind == VARINT:
@@ -92,7 +92,7 @@ class Message:
     def _read(self, size: int) -> bytes:
         end = self._at + size
         if size < 0 or end > len(self._content):
-            raise ValueError("the message is cut off, or is none")
+            raise ValueError("truncated or malformed message")
         start, self._at = self._at, end
         return self._content[start:end]
 
@@ -110,7 +110,7 @@ class Message:
         return (self.all(field) or [b""])[-1]
 
     def text(self, field: int) -> str:
-        """The same as text."""
+        """The value of a field as text."""
         return self.bytes(field).decode(errors="replace")
 
     def message(self, field: int) -> Message:
@@ -124,14 +124,14 @@ def _der(tag: int, content: bytes) -> bytes:
 
 @dataclass(frozen=True)
 class Block:
-    """A block. Without its data if only the header was asked for."""
+    """A block. Has no data if only the header was requested."""
 
     number: int
     previous_hash: bytes
     data_hash: bytes
     entries: list[bytes]
     last_config: int
-    """Number of the config block in force."""
+    """Number of the latest config block."""
     metadata: Message
     """The first slot of the metadata: a value and its signatures."""
 
@@ -156,7 +156,7 @@ class Block:
         return _der(0x30, content)
 
     def has_its_data(self) -> bool:
-        """Whether the entries are those that the header names."""
+        """Whether the entries match the header's data hash."""
         return hashlib.sha256(b"".join(self.entries)).digest() == self.data_hash
 
     def is_config(self) -> bool:
@@ -190,7 +190,7 @@ def _orderer_value(config_block: Block, key: str) -> Message:
 
 
 def batch_timeout(config_block: Block) -> float:
-    """How long the orderers of a channel wait for more envelopes before they cut a block, in seconds."""
+    """Returns the batch timeout of a config block, in seconds."""
     value = _orderer_value(config_block, "BatchTimeout").text(1)
     seconds = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "\u00b5s": 1e-6, "ns": 1e-9}
     return sum(float(number) * seconds[unit] for number, unit in re.findall(r"([\d.]+)(h|ms|m|s|us|\u00b5s|ns)", value))

@@ -16,13 +16,13 @@ from .errors import ClosedError, RefusedError, UnavailableError, UntrustedError
 from .messages import Block, Message, Status, status_name
 
 CONNECT = 5.0
-"""Longest time to connect, in seconds."""
+"""Connection timeout, in seconds."""
 SILENCE = 10.0
-"""Longest time without an answer."""
+"""Response timeout."""
 SETTLE = 65.0
-"""How long an envelope without an answer may still be ordered: orderers try for 60 seconds."""
+"""How long an unacknowledged envelope may still be ordered. Orderers retry for 60 seconds."""
 SETTLE_WHEN_ENDED = 10.0
-"""The same once the orderer's process has ended: an election and a block, with the usual settings."""
+"""Replaces SETTLE if the orderer's process has exited: one election and one block, with default settings."""
 
 NOT_TAKEN = (
     "no Raft leader",
@@ -31,16 +31,16 @@ NOT_TAKEN = (
     "intake is paused",
     "normal transactions are rejected",
 )
-"""Starts of refusals after which the envelope is not ordered, and another orderer may accept it."""
+"""Prefixes of rejections after which the envelope is not ordered and another orderer may accept it."""
 OUTCOME_UNKNOWN = "outcome unknown"
-"""Start of refusals after which the envelope may be ordered at any time."""
+"""Prefix of rejections after which the envelope may still be ordered at any time."""
 
 
 Call: TypeAlias = "grpc.StreamStreamMultiCallable[bytes, bytes]"
 
 
 class IdleError(UnavailableError):
-    """No further block came in the given time."""
+    """No new block arrived within the timeout."""
 
 
 class NotFoundError(RefusedError):
@@ -49,7 +49,7 @@ class NotFoundError(RefusedError):
 
 @dataclass(frozen=True)
 class Answer:
-    """What became of an envelope."""
+    """The result of a broadcast."""
 
     status: int
     reason: str
@@ -96,7 +96,7 @@ class Orderer:
         return Answer(status, reason, math.inf if reason.startswith(OUTCOME_UNKNOWN) else self._settle())
 
     def deliver(self, request: bytes, time_max: float) -> Iterator[Block]:
-        """Asks for blocks; they come as the answer is read."""
+        """Requests blocks and yields them as they arrive."""
         try:
             return self._blocks(self._deliver(iter([request]), timeout=time_max))
         except ValueError as error:  # gRPC's error for a closed channel
@@ -110,7 +110,7 @@ class Orderer:
                 if status == Status.SUCCESS:
                     return
                 if status == Status.SERVICE_UNAVAILABLE:
-                    raise UnavailableError(f"{self.address} does not order the channel at the moment")
+                    raise UnavailableError(f"{self.address} is not currently ordering the channel")
                 if status:
                     kind = NotFoundError if status == Status.NOT_FOUND else RefusedError
                     raise kind(f"{self.address} delivers no blocks: {status_name(status)}")
@@ -123,10 +123,10 @@ class Orderer:
 
     def _describe(self, error: Exception) -> str:
         reason = error.details() if isinstance(error, grpc.Call) else None
-        return f"{self.address}: {reason or str(error) or 'the stream ended without an answer'}"
+        return f"{self.address}: {reason or str(error) or 'the stream ended without a response'}"
 
     def _is_connected(self) -> bool:
-        """Connects if necessary. What is sent without a connection cannot be told from what was lost."""
+        """Connects if necessary. Without this, a message that was never sent would look like a lost one."""
         states: queue.SimpleQueue[grpc.ChannelConnectivity] = queue.SimpleQueue()
         report = states.put
         self._connection.subscribe(report, try_to_connect=True)
@@ -144,7 +144,7 @@ class Orderer:
         return SETTLE_WHEN_ENDED if self._has_ended() else SETTLE
 
     def _has_ended(self) -> bool:
-        """Whether nobody listens there any more. Systems end that some milliseconds after the connections."""
+        """Returns whether the port is closed. The OS closes a listener a few milliseconds after its connections."""
         host, _, port = self.address.rpartition(":")
         for pause in (0.01, 0.1, 0.2, 0.3, 0.5, 0.0):
             try:
@@ -160,7 +160,7 @@ class Orderer:
 
 
 def only_block(blocks: Iterator[Block]) -> Block:
-    """The block that was asked for."""
+    """Returns the single requested block."""
     for block in blocks:
         return block
     raise UnavailableError("the orderer sent no block")

@@ -1,4 +1,4 @@
-"""Makes and signs envelopes."""
+"""Builds and signs envelopes."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ Parsed = TypeVar("Parsed")
 
 @dataclass(frozen=True)
 class Identity:
-    """Who signs."""
+    """A signing identity."""
 
     creator: bytes
     """MSP id and certificate, as in headers."""
     key: PrivateKey
 
     def sign(self, message: bytes) -> bytes:
-        """Signs as orderers verify."""
+        """Returns a signature in the form that orderers accept."""
         if isinstance(self.key, ed25519.Ed25519PrivateKey):
             return self.key.sign(message)
         r, s = utils.decode_dss_signature(self.key.sign(message, ec.ECDSA(hashes.SHA256())))
-        # Of the two values of S that are valid, orderers accept the smaller one.
+        # Orderers accept only the lower of the two valid S values.
         return utils.encode_dss_signature(r, min(s, CURVE_ORDERS[self.key.curve.name] - s))
 
 
@@ -105,5 +105,5 @@ class Signer:
 
 
 def transaction_id(nonce: bytes, creator: bytes) -> str:
-    """SHA-256 of both in hex."""
+    """Returns the SHA-256 of the nonce and the creator, in hex."""
     return hashlib.sha256(nonce + creator).hexdigest()

@@ -1,4 +1,4 @@
-"""Decides which blocks to believe. Raft orderers are trusted; no member of a BFT channel is believed alone."""
+"""Block verification. Raft orderers are trusted, but no single member of a BFT channel is."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from .errors import ClientError, UnavailableError, UntrustedError
 from .messages import Block, Message, bft_consenters
 
 SIGNATURES_MAX_FLOOR = 64
-"""A block may have so many signatures, or four for each consenter."""
+"""A block may have this many signatures, or four per consenter."""
 MADE_FOR = b"for view"
-"""Start of a nonce that names the view of its signature."""
+"""Prefix of a nonce that identifies the view of its signature."""
 
 Node = TypeVar("Node")
 
@@ -27,7 +27,7 @@ def faulty_max(members: int) -> int:
 
 
 class Trust(Generic[Node]):
-    """The state of a client's knowledge about the consensus of its channel."""
+    """The client's knowledge of its channel's consensus type and consenters."""
 
     def __init__(self, nodes: Sequence[Node], genesis: Block | None, fetch: Callable[[Node, int], Block]) -> None:
         """`fetch` returns the block with a number from a node."""
@@ -41,11 +41,11 @@ class Trust(Generic[Node]):
 
     @property
     def is_bft(self) -> bool:
-        """Whether the genesis block or any node has shown a config of type BFT. That never changes back."""
+        """Whether the genesis block or any node has shown a BFT config. Once true, it stays true."""
         return self._most_consenters > 0
 
     def learn(self, newest: Mapping[Node, Block], members: int) -> None:
-        """Reads the configs that the newest blocks of some nodes name. `members` nodes may have the channel."""
+        """Reads the configs that the nodes' newest blocks refer to. Up to `members` nodes may have the channel."""
         answers, failure = 0, None
         for node, block in newest.items():
             try:
@@ -58,19 +58,19 @@ class Trust(Generic[Node]):
                 failure = error
         # A single member could hide a migration to BFT.
         if not self.is_bft and answers <= faulty_max(members):
-            raise UnavailableError(f"too few orderers answer to believe them: {failure or f'{answers} of {members}'}")
+            raise UnavailableError(f"too few orderers responded to be trusted: {failure or f'{answers} of {members}'}")
 
     def check(self, block: Block, source: Node) -> None:
-        """Raises an error unless `block` is proven. `source` has delivered it, and is asked for the configs."""
+        """Raises an error unless `block` is verified. Configs are fetched from `source`, which delivered the block."""
         if not self.is_bft:
             return
         try:
-            # Back to a proven config, then forward.
+            # Walk back to a verified config, then verify forward.
             unproven = [(block, self._signing_config(block, source))]
             while (number := unproven[-1][1]) is not None and number not in self._proven:
                 config = self._fetch(source, number)
                 if config.number != number or not config.is_config():
-                    raise UntrustedError(f"block {number} is named as a config block, and is none")
+                    raise UntrustedError(f"block {number} is referenced as a config block but is not one")
                 unproven.append((config, self._signing_config(config, source)))
             for each, number in reversed(unproven):
                 self._prove(each, {} if number is None else self._proven[number])
@@ -89,7 +89,7 @@ class Trust(Generic[Node]):
 
     def _prove(self, block: Block, consenters: Mapping[int, bytes]) -> None:
         if not block.has_its_data() or not block.is_well_formed():
-            raise UntrustedError(f"block {block.number} does not have the data that its header names")
+            raise UntrustedError(f"block {block.number} does not match the data hash in its header")
         if consenters:
             if not _has_quorum(block, consenters):
                 raise UntrustedError(f"block {block.number} lacks the signatures of a quorum")
@@ -105,7 +105,7 @@ class Trust(Generic[Node]):
             self._channel = _channel_of(block)
 
     def _confirm(self, block: Block) -> None:
-        """Block 0 and blocks from before a migration have no quorum: more nodes must have them than may be faulty."""
+        """Block 0 and blocks from before a migration have no quorum signatures, so f + 1 nodes must confirm them."""
         listed = len(self._nodes)
         needed = min(faulty_max(listed if listed >= 4 else self._most_consenters) + 1, listed)
         same = other = 0
@@ -118,7 +118,7 @@ class Trust(Generic[Node]):
             if same >= needed:
                 return
         raise (UntrustedError if other >= needed else UnavailableError)(
-            f"{same} orderers confirm block {block.number}, and {needed} must"
+            f"{same} orderers confirm block {block.number}, but {needed} are required"
         )
 
 

@@ -1,5 +1,5 @@
 'use strict';
-// Blocks, checked from nothing but their bytes and the orderers' authority (docs/spec/rules.md §1, §2).
+// Verifies blocks using only their bytes and the orderers' CA (docs/spec/rules.md §1, §2).
 
 const crypto = require('node:crypto');
 const { common, msp } = require('@hyperledger/fabric-protos');
@@ -35,13 +35,13 @@ function decodeMetadata(block, slot) {
   return common.Metadata.deserializeBinary(block.getMetadata().getMetadataList_asU8()[slot]);
 }
 
-/** What the orderers signed beside the header. */
+/** The metadata that the orderers signed along with the header. */
 function ordererMetadata(block) {
   const value = decodeMetadata(block, common.BlockMetadataIndex.SIGNATURES).getValue_asU8();
   return common.OrdererBlockMetadata.deserializeBinary(value);
 }
 
-/** Number of the config block in force. */
+/** Number of the latest config block. */
 function lastConfig(block) {
   return ordererMetadata(block).getLastConfig().getIndex();
 }
@@ -66,7 +66,7 @@ function isSigned(certificate, message, signature) {
   return isLowS(signature) && crypto.verify('sha256', message, certificate.publicKey, signature);
 }
 
-/** Checks that at least one orderer signed the block; answers the signers' certificates. */
+/** Checks that at least one orderer signed the block, and returns the signers' certificates. */
 function checkSignatures(block, mspId, authorityPem) {
   const authority = new crypto.X509Certificate(authorityPem);
   const metadata = decodeMetadata(block, common.BlockMetadataIndex.SIGNATURES);
@@ -80,7 +80,7 @@ function checkSignatures(block, mspId, authorityPem) {
     const certificate = new crypto.X509Certificate(Buffer.from(identity.getIdBytes_asU8()));
     check.holds(
       certificate.verify(authority.publicKey),
-      'the signer was certified by the authority of its organisation',
+      'the signer is certified by the CA of its organisation',
     );
     const signed = Buffer.concat([metadata.getValue_asU8(), header, headerBytes(block.getHeader())]);
     check.holds(isSigned(certificate, signed, signature.getSignature_asU8()), `signature of block ${number(block)}`);
@@ -101,7 +101,7 @@ function checkForm(block, previous) {
   check.equal(block.getMetadata().getMetadataList_asU8().length, 5, 'metadata slots');
 }
 
-/** Checks blocks from the genesis block on: form, and but for the genesis block signatures. */
+/** Checks a chain from block 0: the structure of every block, and the signatures of all but the genesis block. */
 function checkChain(blocks, mspId, authorityPem) {
   blocks.forEach((block, index) => {
     checkForm(block, blocks[index - 1]);

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# build-go.sh TOOLS RESULT : builds examples/go/hello.go as RESULT/hello. Go and the libraries come from Debian, and the
-# message code from protos/proto, under the name of the package that applications take it from.
+# build-go.sh TOOLS RESULT : builds examples/go/hello.go as RESULT/hello. Go and the libraries come from Debian. The
+# message code is generated from protos/proto under the package name that applications import.
 set -euo pipefail
 
 tools=$1 result=$2
@@ -19,7 +19,7 @@ mkdir -p "$tools/messages/src"
 PATH=$tools/usr/bin:$PATH "$PYTHON" -m grpc_tools.protoc -I ../../protos/proto "${packages[@]}" \
     --go_out="$tools/messages/src" --go-grpc_out="$tools/messages/src" "${files[@]}"
 
-# Libraries of Debian are found by GOPATH, not as modules.
+# Debian's libraries are found through GOPATH, not as modules.
 export GOROOT=$tools/usr/lib/go-1.24 GOPATH=$tools/messages:$tools/usr/share/gocode GO111MODULE=off
 export GOCACHE=$tools/cache GOENV=off GOFLAGS='' GOTOOLCHAIN=local CGO_ENABLED=0
 "$GOROOT/bin/go" build -ldflags='-s -w' -o "$result/hello" ../../examples/go/hello.go

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# build-java.sh TOOLS RESULT : builds examples/java/Hello.java, with the libraries that it runs with. They come from
-# Debian, the message code from protos/proto, and java and javac are the machine's own.
+# build-java.sh TOOLS RESULT : builds examples/java/Hello.java with its runtime libraries from Debian. The message code
+# is generated from protos/proto. Uses the installed java and javac.
 set -euo pipefail
 
 tools=$1 result=$2
 if ! command -v javac >/dev/null; then
-    echo "javac is needed and not installed, in version 17 or newer" >&2
+    echo "javac 17 or newer is required but not installed" >&2
     exit 3
 fi
 lib/debian.sh "$tools" 'libgrpc-java=1.41.3+ds-1*' 'libprotobuf-java=3.21.12-3*' 'libnetty-java=1:4.1.48-7*' \
@@ -16,7 +16,7 @@ lib/debian.sh "$tools" 'libgrpc-java=1.41.3+ds-1*' 'libprotobuf-java=3.21.12-3*'
     'protobuf-compiler-grpc-java-plugin=1.41.3+ds-1*'
 
 mkdir "$tools/messages" "$result/classes" "$result/native"
-# The messages that belong to protobuf itself.
+# Protobuf's well-known types.
 common=$("$PYTHON" -c 'import grpc_tools, pathlib; print(pathlib.Path(grpc_tools.__file__).parent / "_proto")')
 LD_LIBRARY_PATH=$(echo "$tools"/usr/lib/*-linux-gnu) "$tools/usr/bin/protoc" -I ../../protos/proto -I "$common" \
     --plugin=protoc-gen-grpc-java="$tools/usr/bin/grpc_java_plugin" \

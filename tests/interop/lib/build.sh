@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# build.sh LANGUAGE : has lib/build-LANGUAGE.sh make a program RESULT/hello of examples/LANGUAGE, unless that was done and
-# nothing has changed since, and prints its path. It stays in the build folder, which may move with all that is in it. Tools
-# are not kept: those of Go alone take 600 MB. Ends with 3 if something that it needs is not to be had.
+# build.sh LANGUAGE : builds examples/LANGUAGE as RESULT/hello with lib/build-LANGUAGE.sh, unless it is up to date, and
+# prints its path. The result stays in the build directory, which is relocatable. Toolchains are not kept: Go's alone
+# takes 600 MB. Exits with 3 if a prerequisite is unavailable.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 language=$1
 if [[ $language == rust ]]; then
-    # Cargo knows what has changed. With these flags it builds the crates as for the tests.
+    # Cargo tracks changes itself. With these flags it builds the crates as it does for the tests.
     cargo build --quiet --locked --workspace --example hello --manifest-path ../../Cargo.toml
     echo "$(cd "${CARGO_TARGET_DIR:-../../target}" && pwd)/debug/examples/hello"
     exit
@@ -23,7 +23,7 @@ if [[ ! -x $result/hello ]]; then
     result=$(cd "$result" && pwd)
     tools=$(mktemp -d)
     trap 'rm -rf "$tools"' EXIT
-    # Has protoc, and what the package in Python needs.
+    # Provides protoc and the Python package's dependencies.
     python=$(lib/python.sh grpcio==1.81.1 grpcio-tools==1.81.1 cryptography==48.0.0) || exit 3
     PYTHON=$python bash "lib/build-$language.sh" "$tools" "$result" >&2
 fi

@@ -1,5 +1,5 @@
 'use strict';
-// A channel for one script alone: `ordain genesis` makes its first block, curl lets the node join.
+// Creates a channel for a single script: `ordain genesis` writes the genesis block, and curl joins the node.
 
 const { execFileSync } = require('node:child_process');
 const { join } = require('node:path');
@@ -8,7 +8,7 @@ const network = require('./network.js');
 const folder = network.variable('INTEROP_FOLDER');
 const ordain = network.variable('INTEROP_ORDAIN');
 
-/** How the admin listener of a node is reached with curl. */
+/** The curl arguments for a node's admin listener. */
 function curlArguments() {
   const admin = join(network.orgs.OrdererMSP, 'users', 'Admin@example.com', 'tls');
   return [
@@ -26,7 +26,7 @@ function curlArguments() {
   ];
 }
 
-/** Makes the genesis block of `name` for a node; answers the file. Further options are those of `ordain genesis`. */
+/** Creates the genesis block of `name` for a node and returns its path. Options go to `ordain genesis`. */
 function genesis(node, name, ...options) {
   const block = join(folder, `${name}.block`);
   execFileSync(
@@ -49,7 +49,7 @@ function genesis(node, name, ...options) {
   return block;
 }
 
-/** Makes a channel and lets the node join; answers its name. */
+/** Creates a channel, joins the node to it, and returns its name. */
 function create(node, name, ...options) {
   const block = genesis(node, name, ...options);
   const url = `https://${node.admin}/participation/v1/channels`;

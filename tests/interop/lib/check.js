@@ -1,35 +1,35 @@
 'use strict';
-// Checks that count themselves. A script that checked nothing has found nothing to do, and fails.
+// Counted assertions. A script that makes no assertion fails.
 
 const assert = require('node:assert/strict');
 
-/** Longest that one script may take, in milliseconds. */
+/** Timeout for one script, in milliseconds. */
 const SCRIPT_TIME_MAX_MS = 60_000;
 
 let checks = 0;
 
-/** `actual` is `expected`, whatever their depth; bytes compare by content. */
+/** Asserts deep equality. Bytes are compared by content. */
 function equal(actual, expected, what) {
-  assert.deepEqual(plain(actual), plain(expected), `${what}: ${show(actual)} in place of ${show(expected)}`);
+  assert.deepEqual(plain(actual), plain(expected), `${what}: got ${show(actual)}, expected ${show(expected)}`);
   checks += 1;
 }
 
-/** `condition` holds. */
+/** Asserts that `condition` is true. */
 function holds(condition, what) {
   assert.ok(condition, what);
   checks += 1;
 }
 
-/** `text` has something that `pattern` matches. */
+/** Asserts that `text` matches `pattern`. */
 function matches(text, pattern, what) {
   assert.ok(pattern.test(text), `${what}: ${show(text)} does not match ${pattern}`);
   checks += 1;
 }
 
-/** `promise` fails, with an error whose message matches; answers the error. */
+/** Asserts that `promise` rejects with a matching message, and returns the error. */
 async function fails(promise, pattern, what) {
   const error = await promise.then(
-    () => assert.fail(`${what}: it went well`),
+    () => assert.fail(`${what}: unexpectedly succeeded`),
     (reason) => reason,
   );
   matches(String(error.message ?? error), pattern, what);
@@ -45,18 +45,18 @@ function show(value) {
   return text === undefined ? 'nothing' : text.slice(0, 400);
 }
 
-/** Runs a script: says how many checks it made, and ends the process, 1 if one failed or none was made. */
+/** Runs a script, prints the number of checks, and exits. The status is 1 if a check failed or none was made. */
 function run(script) {
-  const late = setTimeout(() => end(new Error(`not done after ${SCRIPT_TIME_MAX_MS} ms`)), SCRIPT_TIME_MAX_MS);
+  const late = setTimeout(() => end(new Error(`timed out after ${SCRIPT_TIME_MAX_MS} ms`)), SCRIPT_TIME_MAX_MS);
   script()
-    .then(() => end(checks === 0 ? new Error('it checked nothing') : null), end)
+    .then(() => end(checks === 0 ? new Error('the script made no checks') : null), end)
     .finally(() => clearTimeout(late));
 }
 
 function end(error) {
   if (error) console.error(error);
   console.log(`checks: ${checks}`);
-  // Open streams and connections must not keep the process.
+  // Open streams and connections must not keep the process alive.
   process.exit(error ? 1 : 0);
 }
 

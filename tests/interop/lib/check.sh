@@ -1,4 +1,4 @@
-# Checks that count themselves, for scripts of bash; to be sourced. The number of checks is printed at the end.
+# Counted assertions for bash scripts. Source this file. The number of checks is printed on exit.
 set -euo pipefail
 
 checks=0
@@ -12,7 +12,7 @@ failed() {
 
 # equal WHAT ACTUAL EXPECTED
 equal() {
-    [[ $2 == "$3" ]] || failed "$1: '$2' in place of '$3'"
+    [[ $2 == "$3" ]] || failed "$1: got '$2', expected '$3'"
     checks=$((checks + 1))
 }
 
@@ -22,15 +22,15 @@ matches() {
     checks=$((checks + 1))
 }
 
-# fails WHAT COMMAND... : the command ends with another status than 0; what it says is kept in $said.
+# fails WHAT COMMAND... : asserts a non-zero exit status. Stores the output in $said.
 fails() {
     local what=$1
     shift
-    if said=$("$@" 2>&1 | tr -d '\0'); then failed "$what: it went well: $said"; fi
+    if said=$("$@" 2>&1 | tr -d '\0'); then failed "$what: unexpectedly succeeded: $said"; fi
     checks=$((checks + 1))
 }
 
-# works WHAT COMMAND... : the command ends with status 0; what it says is kept in $said.
+# works WHAT COMMAND... : asserts exit status 0. Stores the output in $said.
 works() {
     local what=$1
     shift

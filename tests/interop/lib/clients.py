@@ -1,5 +1,7 @@
-"""clients.py CONNECTION-FILE COUNT : submits so many transactions, some at a time, and follows the channel until each was
-in a block. Prints the ids with the texts before it sends anything, and then the texts in the order of the blocks."""
+"""clients.py CONNECTION-FILE COUNT : submits COUNT transactions concurrently, and waits until all are in blocks.
+
+Prints the IDs and texts before sending anything, and then the texts in block order.
+"""
 
 import sys
 from concurrent.futures import ThreadPoolExecutor

@@ -1,5 +1,5 @@
 'use strict';
-// Configs, and updates to them made from nothing but the protobufs (docs/spec/rules.md §3, §5, §7).
+// Builds configs and config updates from the protobufs alone (docs/spec/rules.md §3, §5, §7).
 
 const crypto = require('node:crypto');
 const { common } = require('@hyperledger/fabric-protos');
@@ -16,14 +16,14 @@ function groupAt(config, path) {
   return path.reduce((group, name) => group.getGroupsMap().get(name), config.getChannelGroup());
 }
 
-/** The group as it is, with nothing in it: what an update names on its way to what it changes. */
+/** An empty copy of a group, which an update lists on the path to the changed element. */
 function stub(group) {
   const made = new common.ConfigGroup();
   made.setVersion(group.getVersion());
   return made;
 }
 
-/** The group with its members, each by its version alone. */
+/** A copy of a group whose members have only their versions. */
 function shallow(group) {
   const made = stub(group);
   group.getGroupsMap().forEach((each, name) => made.getGroupsMap().set(name, stub(each)));
@@ -55,7 +55,7 @@ function configUpdate(channel, readSet, writeSet) {
   return update.serializeBinary();
 }
 
-/** An update that gives a value of the Orderer group another content. */
+/** Builds an update that changes a value of the Orderer group. */
 function changeOrdererValue(channel, config, name, content) {
   const group = groupAt(config, ['Orderer']);
   const old = group.getValuesMap().get(name);
@@ -68,7 +68,7 @@ function changeOrdererValue(channel, config, name, content) {
   return configUpdate(channel, root(config, 'Orderer', stub(group)), root(config, 'Orderer', changed));
 }
 
-/** An update that takes an organisation out of the Application group. */
+/** Builds an update that removes an organisation from the Application group. */
 function removeOrganisation(channel, config, name) {
   const group = groupAt(config, ['Application']);
   const left = shallow(group);
@@ -78,7 +78,7 @@ function removeOrganisation(channel, config, name) {
   return configUpdate(channel, root(config, 'Application', shallow(group)), root(config, 'Application', left));
 }
 
-/** A signature over an update, as its signers collect them. */
+/** Returns one signer's signature over an update. */
 function configSignature(update, identity) {
   const header = new common.SignatureHeader();
   header.setCreator(identity.serialized());
@@ -90,7 +90,7 @@ function configSignature(update, identity) {
   return signature;
 }
 
-/** The envelope that brings an update: `signers` for its policies, `identity` for the envelope itself. */
+/** Wraps an update in an envelope. `signers` sign the update, and `identity` signs the envelope. */
 function updateEnvelope({ channel, update, signers, identity }) {
   const content = new common.ConfigUpdateEnvelope();
   content.setConfigUpdate(update);

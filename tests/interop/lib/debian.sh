@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# debian.sh FOLDER PACKAGE=VERSION... : unpacks packages of Debian 12 and 13 into FOLDER. It needs neither root nor that
-# release, and the machine's own packages stay as they are. A version may end with *. Ends with 3 if they are not to be
-# had.
+# debian.sh FOLDER PACKAGE=VERSION... : unpacks Debian 12 and 13 packages into FOLDER. Needs neither root nor that
+# release, and leaves the installed packages unchanged. A version may end with *. Exits with 3 if the packages are
+# unavailable.
 set -euo pipefail
 
 folder=$1
@@ -17,7 +17,7 @@ lacks() {
 command -v apt-get >/dev/null || lacks "apt-get is needed"
 # The mirror that this machine uses.
 mirror=$(apt-get update --print-uris | sed -n "s#^'\(.*/debian/\)dists/.*#\1#p" | head -1) || true
-[[ -n $mirror ]] || lacks "this machine knows no mirror of Debian"
+[[ -n $mirror ]] || lacks "no Debian mirror is configured"
 
 mkdir -p "$work/lists/partial" "$work/cache/archives/partial" "$work/packages"
 for release in bookworm trixie; do
@@ -25,8 +25,8 @@ for release in bookworm trixie; do
 done >"$work/sources.list"
 apt=(apt-get -qq -o "Dir::Etc::SourceList=$work/sources.list" -o Dir::Etc::SourceParts=/dev/null
     -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work/cache" -o APT::Sandbox::User=)
-"${apt[@]}" update || lacks "the lists cannot be fetched"
-(cd "$work/packages" && "${apt[@]}" download "$@") || lacks "these cannot be fetched: $*"
+"${apt[@]}" update || lacks "cannot fetch the package lists"
+(cd "$work/packages" && "${apt[@]}" download "$@") || lacks "cannot fetch these packages: $*"
 
 mkdir -p "$folder"
 for package in "$work"/packages/*.deb; do

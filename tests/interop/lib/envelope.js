@@ -8,7 +8,7 @@ const { Timestamp } = require('google-protobuf/google/protobuf/timestamp_pb.js')
 const { HeaderType } = common;
 /** Bytes of a nonce, by convention. */
 const NONCE_BYTES = 24;
-/** Stands for "without end": larger than any block's number, exact as a JavaScript number. */
+/** Means "no end": larger than any block number, and exact as a JavaScript number. */
 const FOR_EVER = Number.MAX_SAFE_INTEGER;
 
 function channelHeader({ channel, type, time, tlsCertificateHash, txId }) {
@@ -28,7 +28,7 @@ function signatureHeader(creator, nonce) {
   return header.serializeBinary();
 }
 
-/** What a seek request must carry where client certificates are demanded; the argument is a PEM text. */
+/** The hash that a seek request must carry if client certificates are required. Takes a PEM certificate. */
 function tlsHash(certificate) {
   return crypto.createHash('sha256').update(new crypto.X509Certificate(certificate).raw).digest();
 }
@@ -78,7 +78,7 @@ function specified(number) {
   return position((it) => it.setSpecified(at));
 }
 
-/** A SeekInfo; what is not given is left out. */
+/** Builds a SeekInfo, omitting undefined fields. */
 function seekInfo({ start, stop, behavior, errorResponse, contentType }) {
   const info = new orderer.SeekInfo();
   if (start) info.setStart(start);

@@ -24,8 +24,8 @@ JSON
     echo "$file"
 }
 
-# submits WHO FILE PROGRAM : the program submits a text as who the connection file names, and shows it last, with the
-# block in which it is.
+# submits WHO FILE PROGRAM : checks that the program submits a text as the connection file's identity and prints it
+# last, with its block number.
 submits() {
     local who=$1 file=$2 program=$3 text="hello from $1" tx_id block
     works "$who submits and follows" timeout 30 "$program" "$file" "$text"
@@ -36,7 +36,7 @@ submits() {
     matches "the transaction of $who in block $block" "$said" "\"tx_id\":\"$tx_id\".*\"data\":\"$(printf '%s' "$text" | base64 -w0)\""
 }
 
-# example LANGUAGE : with signing keys of either kind, behind a block that is larger than gRPC accepts by default.
+# example LANGUAGE : runs the example with both key types, after a block that exceeds gRPC's default size limit.
 example() {
     local program channel=example-$1 organisation
     program=$(lib/build.sh "$1")

@@ -6,7 +6,7 @@ const check = require('./check.js');
 const network = require('./network.js');
 const peer = require('./peer.js');
 
-/** Answers `{ client, context, channel, committer }`; `clientTls` is `{ certificate, key }`, or nothing. */
+/** Returns `{ client, context, channel, committer }`. `clientTls` is an optional `{ certificate, key }`. */
 async function connect(node, channelName, clientTls, options = {}) {
   const identity = network.p256();
   const client = new Client('interop');
@@ -20,7 +20,7 @@ async function connect(node, channelName, clientTls, options = {}) {
   return { client, context, channel, committer };
 }
 
-/** Puts a stand-in for a peer before the channel; answers the SDK's endorser. */
+/** Adds a mock peer to the channel and returns the SDK's endorser. */
 async function addPeer(client, channel) {
   const port = await peer.start({ identity: network.p256(), result: 'done' });
   const endorser = client.newEndorser('peer', 'Org1MSP');

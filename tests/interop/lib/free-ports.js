@@ -1,10 +1,10 @@
 'use strict';
-// Prints as many free loopback ports as it is asked for. All are held until the last is found, so that they differ.
+// Prints the requested number of free loopback ports. All stay bound until the last is found, so that they differ.
 
 const { randomInt } = require('node:crypto');
 const net = require('node:net');
 
-/** Below the quickstart's ports and the ephemeral ones, which any connection may take while a node does not listen. */
+/** Below the quickstart's ports and the ephemeral range, which any connection may use while a node is not listening. */
 const RANGE = [10_000, 17_900];
 
 function listen() {

@@ -1,5 +1,5 @@
 'use strict';
-// Who signs: an MSP id, a certificate and its key. Signatures as docs/spec/rules.md §10.3 wants them.
+// A signing identity: MSP ID, certificate and key. Signatures follow docs/spec/rules.md §10.3.
 
 const crypto = require('node:crypto');
 const { msp } = require('@hyperledger/fabric-protos');
@@ -21,7 +21,7 @@ class Identity {
     return this.key.asymmetricKeyType;
   }
 
-  /** The bytes that envelopes name their creator by. */
+  /** The serialized identity, used as the creator of envelopes. */
   serialized() {
     const identity = new msp.SerializedIdentity();
     identity.setMspid(this.mspId);
@@ -36,7 +36,7 @@ class Identity {
     return derSignature(r, s > P256_ORDER / 2n ? P256_ORDER - s : s);
   }
 
-  /** An ECDSA signature that verifies and has high S, which nobody may accept. */
+  /** Returns a mathematically valid ECDSA signature with high S, which orderers must reject. */
   signHigh(message) {
     const { r, s } = this.signRaw(message);
     return derSignature(r, s > P256_ORDER / 2n ? s : P256_ORDER - s);

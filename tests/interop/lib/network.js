@@ -1,5 +1,5 @@
 'use strict';
-// What `run` has started, as it says in the environment: nodes, and the identities made for them.
+// The nodes and identities that `run` has set up, read from the environment.
 
 const { readFileSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
@@ -13,7 +13,7 @@ function variable(name) {
 
 const crypto = variable('INTEROP_CRYPTO');
 
-/** A node whose clients show no certificate, and one that demands it. */
+/** One node that does not require client certificates, and one that does. */
 const nodes = {
   open: { grpc: variable('INTEROP_OPEN'), admin: variable('INTEROP_OPEN_ADMIN'), name: 'orderer0.example.com' },
   mutual: { grpc: variable('INTEROP_MUTUAL'), admin: variable('INTEROP_MUTUAL_ADMIN'), name: 'orderer1.example.com' },
@@ -23,7 +23,7 @@ const orgs = {
   OrdererMSP: join(crypto, 'ordererOrganizations', 'example.com'),
   Org1MSP: join(crypto, 'peerOrganizations', 'org1.example.com'),
   Org2MSP: join(crypto, 'peerOrganizations', 'org2.example.com'),
-  // Of no channel.
+  // Not a member of any channel.
   StrangerMSP: join(crypto, '..', 'stranger', 'peerOrganizations', 'stranger.example.com'),
 };
 
@@ -57,12 +57,12 @@ function userTls(mspId, name) {
   };
 }
 
-/** Certificate of an organisation's signing authority. */
+/** Certificate of an organisation's signing CA. */
 function authority(mspId) {
   return onlyFile(join(orgs[mspId], 'msp', 'cacerts'));
 }
 
-/** Certificate of an organisation's TLS authority. */
+/** Certificate of an organisation's TLS CA. */
 function tlsAuthority(mspId) {
   return onlyFile(join(orgs[mspId], 'msp', 'tlscacerts'));
 }

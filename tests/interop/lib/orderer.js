@@ -5,7 +5,7 @@ const grpc = require('@grpc/grpc-js');
 const { common, orderer } = require('@hyperledger/fabric-protos');
 const network = require('./network.js');
 
-/** Longest wait for one message, in milliseconds. */
+/** Timeout for one message, in milliseconds. */
 const MESSAGE_TIME_MAX_MS = 20_000;
 /** Blocks may be as large as the node sends them. */
 const RECEIVE_BYTES_MAX = 100 * 1024 * 1024;
@@ -16,7 +16,7 @@ function statusName(number) {
   return found ? found[0] : `status ${number}`;
 }
 
-/** Credentials for a node: its organisation's TLS authority, and what the client shows, if anything. */
+/** Credentials for a node: its organisation's TLS CA and an optional client certificate. */
 function credentials(clientTls) {
   const roots = Buffer.from(network.tlsAuthority('OrdererMSP'));
   if (!clientTls) return grpc.credentials.createSsl(roots);
@@ -33,7 +33,7 @@ class Stream {
       this.ended = resolve;
     });
     call.on('data', (message) => this.take({ message }));
-    // The status event says the same, and comes for every stream.
+    // The status event carries the same information and fires for every stream.
     call.on('error', () => {});
     call.on('status', (status) => {
       this.take({ status });
@@ -49,10 +49,10 @@ class Stream {
 
   /** The next message; null once the stream has ended. */
   next() {
-    return within(this.nextEver(), 'no message came');
+    return within(this.nextEver(), 'no message arrived');
   }
 
-  /** The same, however long it takes. */
+  /** Like `next`, without a timeout. */
   async nextEver() {
     const event =
       this.received.shift() ??
@@ -64,12 +64,12 @@ class Stream {
     return null;
   }
 
-  /** Waits for the end; answers the gRPC status. */
+  /** Waits for the stream to end and returns the gRPC status. */
   end() {
     return within(this.status, 'the stream did not end');
   }
 
-  /** Sends a message; waits while the connection cannot take more. */
+  /** Sends a message, waiting if the connection applies backpressure. */
   async send(message) {
     if (!this.call.write(message))
       await new Promise((resolve) => {
@@ -77,7 +77,7 @@ class Stream {
       });
   }
 
-  /** Sends no more. */
+  /** Closes the sending side. */
   halfClose() {
     this.call.end();
   }
@@ -88,13 +88,13 @@ class Stream {
 }
 
 class BroadcastStream extends Stream {
-  /** The next answer, as `{ status, info }`; null at the end. */
+  /** The next response, as `{ status, info }`; null at the end. */
   async answer() {
     const response = await this.next();
     return response && { status: statusName(response.getStatus()), info: response.getInfo() };
   }
 
-  /** Sends one and waits for its answer. */
+  /** Sends one envelope and waits for its response. */
   async ask(envelope) {
     await this.send(envelope);
     return this.answer();
@@ -112,7 +112,7 @@ class DeliverStream extends Stream {
   /** The next response, which must be a block. */
   async block() {
     const response = await this.response();
-    if (!response?.block) throw new Error(`${JSON.stringify(response)} came in place of a block`);
+    if (!response?.block) throw new Error(`expected a block, got ${JSON.stringify(response)}`);
     return response.block;
   }
 

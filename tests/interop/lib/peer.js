@@ -1,6 +1,6 @@
 'use strict';
-// A stand-in for a peer, for clients that speak to the orderer only by way of one: it endorses whatever it is asked,
-// and passes on the orderer's blocks with every transaction marked valid. What it tests is the orderer behind it.
+// A mock peer for clients that reach the orderer only through a peer. It endorses every proposal and relays the
+// orderer's blocks with all transactions marked valid. The orderer is the system under test.
 
 const crypto = require('node:crypto');
 const grpc = require('@grpc/grpc-js');
@@ -8,10 +8,10 @@ const { common, peer } = require('@hyperledger/fabric-protos');
 const { channelHeader, entries, entryData, number } = require('./block.js');
 const { envelope } = require('./envelope.js');
 
-/** Slot of a block's metadata that belongs to peers: a byte for each transaction, 0 if it is valid. */
+/** The block metadata slot that peers write: one byte per transaction, 0 if it is valid. */
 const TRANSACTIONS_FILTER = 2;
 
-/** Endorses as `identity`; `result` is what the chaincode answers. */
+/** Endorses as `identity`. `result` is the chaincode's response. */
 function endorse(identity, result) {
   return (call, done) => {
     const response = new peer.Response();
@@ -64,7 +64,7 @@ function filteredReply(block) {
   return reply;
 }
 
-/** Asks the orderer for what it is asked for, and passes the blocks on as `reply` makes them. */
+/** Forwards the request to the orderer and relays the blocks, transformed by `reply`. */
 function relay(orderer, identity, reply) {
   return (call) =>
     call.once('data', (request) => {
@@ -91,7 +91,7 @@ async function passOn(stream, request, reply, call) {
   call.end();
 }
 
-/** Starts one without TLS in front of `orderer`; answers its port. */
+/** Starts a mock peer without TLS in front of `orderer`, and returns its port. */
 function start({ identity, orderer, result }) {
   const server = new grpc.Server();
   server.addService(peer.EndorserService, { processProposal: endorse(identity, result) });

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# python.sh PACKAGE==VERSION... : makes a virtual environment with these packages from PyPI in the build folder, unless it
-# is there already, and prints its interpreter.
+# python.sh PACKAGE==VERSION... : creates a virtual environment with these PyPI packages in the build directory, unless
+# it exists, and prints the path of its interpreter.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,14 +1,14 @@
-# The admin listener by curl; to be sourced after check.sh.
+# Helpers for calling the admin listener with curl. Source this file after check.sh.
 
 organisation=$INTEROP_CRYPTO/ordererOrganizations/example.com
 admin_tls=$organisation/users/Admin@example.com/tls
-# Who may: a client certificate of the orderers' organisation.
+# Admin credentials: a client certificate of the orderers' organisation.
 as_admin=(--cacert "$admin_tls/ca.crt" --cert "$admin_tls/client.crt" --key "$admin_tls/client.key")
 channels=/participation/v1/channels
-# The last answer, as files.
+# Path prefix of the files with the last response.
 answer=$INTEROP_FOLDER/answer.$$
 
-# call PATH CURL_ARGUMENTS... : sets $status, $body and $headers; the body as it came is $answer.body.
+# call PATH CURL_ARGUMENTS... : sets $status, $body and $headers. The raw body is in $answer.body.
 call() {
     local path=$1
     shift
@@ -18,13 +18,13 @@ call() {
     body=$(tr -d '\0' <"$answer.body")
 }
 
-# refused WHAT STATUS ERROR : what the last call answered.
+# refused WHAT STATUS ERROR : checks the response to the last call.
 refused() {
     equal "status: $1" "$status" "$2"
     equal "body: $1" "$body" "{\"error\":\"$3\"}"
 }
 
-# genesis NAME : makes the genesis block of a channel of the node; prints its file.
+# genesis NAME : creates the genesis block of a channel for the node, and prints its path.
 genesis() {
     local block=$INTEROP_FOLDER/$1.block
     "$INTEROP_ORDAIN" genesis --channel "$1" --crypto "$INTEROP_CRYPTO" --output "$block" \

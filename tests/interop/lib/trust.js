@@ -1,5 +1,5 @@
 'use strict';
-// trust.js : which blocks of the vectors examples/node believes from four members, of which the first is faulty.
+// trust.js : tests block verification in examples/node with four members, of which the first is faulty.
 
 const assert = require('node:assert/strict');
 const { readFileSync, readdirSync } = require('node:fs');
@@ -44,7 +44,7 @@ test('a quorum block of another channel is rejected', async () => {
   await assert.rejects(trust(other, other, other[0]).check(bft[1], 0), /another channel/);
 });
 
-test('Raft is not believed from one of four', async () => {
+test('one of four members cannot prove that a channel uses Raft', async () => {
   await assert.rejects(trust(raft, bft, raft[0]).learn([{ orderer: 0, newest: raft[1] }], 4), /too few/);
 });
 

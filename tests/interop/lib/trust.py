@@ -1,4 +1,4 @@
-"""trust.py : which blocks of the vectors the package believes from four members, of which the first is faulty."""
+"""trust.py : tests the package's block verification with four members, of which the first is faulty."""
 
 import hashlib
 import unittest
