@@ -25,42 +25,42 @@ const FILE_MODE: u32 = 0o600;
 const READ_BYTES: usize = 256 << 10;
 /// Longest record in bytes.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
-/// Larger remains than a run leaves without a sync are damage, not an unfinished write.
+/// A torn tail larger than a run can leave unsynced indicates corruption, not an incomplete write.
 const UNFINISHED_BYTES_MAX: u64 = 128 << 20;
 
-/// Why a copy cannot be used.
+/// Error opening or reading a copy.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
-    /// The disk fails.
+    /// An I/O error occurred.
     #[error("cannot use {}: {source}", path.display())]
     Disk {
         /// The copy.
         path: PathBuf,
-        /// What the operating system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Another process updates it.
+    /// Another process is updating the copy.
     #[error("{} is being written by another process", path.display())]
     InUse {
         /// The copy.
         path: PathBuf,
     },
-    /// It is damaged, or not a copy.
+    /// The file is corrupt, or is not a copy.
     #[error("{} is not a copy of a chain, or is damaged from byte {offset} on: {what}", path.display())]
     Broken {
         /// The copy.
         path: PathBuf,
         /// Offset of the record.
         offset: u64,
-        /// What is wrong.
+        /// Description of the problem.
         what: String,
     },
-    /// Its newest block does not verify.
+    /// The newest block fails verification.
     #[error("newest block in {}: {source}", path.display())]
     Newest {
         /// The copy.
         path: PathBuf,
-        /// Why.
+        /// The verification error.
         source: VerifyError,
     },
 }
@@ -75,9 +75,9 @@ pub struct BlockCopy {
     newest: Option<SealedBlock>,
     verifier: Option<ChainVerifier>,
     cut_bytes: u64,
-    /// The block that the copy begins with.
+    /// Number of the copy's first block.
     first: BlockNumber,
-    /// The channel's config blocks, for a copy that begins behind some of them.
+    /// The channel's config blocks, for a copy that starts after some of them.
     configs: Vec<SealedBlock>,
 }
 
@@ -89,13 +89,13 @@ struct Head {
 }
 
 impl BlockCopy {
-    /// Opens the copy at `path`, or creates it, and cuts off an unfinished write.
+    /// Opens or creates the copy at `path`, and truncates an incomplete write.
     pub fn open(path: &Path) -> Result<Self, CopyError> {
         Self::open_from(path, BlockNumber::GENESIS, Vec::new())
     }
 
-    /// The same for a copy that begins with block `first`. `configs` are the channel's config blocks up to that one at least,
-    /// ascending; they are trusted.
+    /// Like [`open`](Self::open), for a copy that starts at block `first`. `configs` are the channel's config blocks up
+    /// to at least that block, in ascending order; they are trusted.
     pub fn open_from(path: &Path, first: BlockNumber, configs: Vec<SealedBlock>) -> Result<Self, CopyError> {
         let disk = |source| CopyError::Disk {
             path: path.to_owned(),
@@ -158,7 +158,7 @@ impl BlockCopy {
         self.end
     }
 
-    /// Size of the unfinished write that was cut off.
+    /// Size of the incomplete write that was truncated.
     pub fn cut_bytes(&self) -> u64 {
         self.cut_bytes
     }
@@ -205,7 +205,7 @@ impl BlockCopy {
         }
     }
 
-    /// The config in force with the first block of a copy that begins later than the chain.
+    /// Returns the config that is active at the first block of a partial copy.
     fn config_before_first(&self) -> Option<&SealedBlock> {
         let config = self.configs.iter().rfind(|config| config.number() <= self.first);
         config.filter(|_| self.first > BlockNumber::GENESIS)
@@ -241,7 +241,7 @@ impl BlockCopy {
             _ => {
                 return Err(self.broken(
                     newest.offset,
-                    format!("it has no block {config}, the newest config"),
+                    format!("block {config}, the newest config block, is missing"),
                 ));
             }
         };
@@ -325,7 +325,12 @@ impl BlockCopy {
         let mut bytes = Bytes::from(bytes);
         let block = block_file::number(&mut bytes).and_then(|_| block_file::read(bytes));
         let block = block.and_then(|block| SealedBlock::seal(&block).ok());
-        block.ok_or_else(|| self.broken(head.offset, "its parts do not add up to its length".to_owned()))
+        block.ok_or_else(|| {
+            self.broken(
+                head.offset,
+                "the record's fields do not add up to its length".to_owned(),
+            )
+        })
     }
 
     fn disk(&self, source: io::Error) -> CopyError {
@@ -339,13 +344,13 @@ impl BlockCopy {
     }
 }
 
-/// Why a block was not added.
+/// Error appending a block.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// It does not verify.
+    /// The block fails verification.
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    /// It cannot be written.
+    /// The block cannot be written.
     #[error("cannot write the copy: {0}")]
     Disk(#[from] io::Error),
 }
@@ -398,15 +403,15 @@ fn read_head(input: &mut BufReader<&File>, offset: u64, file_len: u64) -> Result
     }))
 }
 
-/// Checks that a header is that of the next block.
+/// Checks that `header` belongs to the next block.
 fn follows(last: Option<&Head>, first: BlockNumber, header: &BlockHeader) -> Result<(), String> {
     let due = last.map_or(first.0, |last| last.header.number + 1);
     if header.number != due {
-        return Err(format!("it is block {}, where block {due} is due", header.number));
+        return Err(format!("expected block {due}, found block {}", header.number));
     }
     match last {
         Some(last) if header.previous_hash[..] != header_hash(&last.header) => Err(format!(
-            "block {due} does not name the hash of the block before it"
+            "the previous hash of block {due} does not match the preceding block"
         )),
         _ => Ok(()),
     }
@@ -460,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_goes_on_where_it_ended() {
+    fn reopened_copy_resumes_at_next_block() {
         let chain = chain();
         let world = World::of(&chain[..2]);
         let mut copy = world.open().unwrap();
@@ -478,12 +483,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_written_to_its_end_is_cut_off_wherever_it_ends() {
+    fn torn_tail_is_truncated_at_any_length() {
         let chain = chain();
         let two = World::of(&chain[..2]).bytes().len();
         let world = World::of(&chain[..3]);
         let whole = world.bytes();
-        // Each opening verifies a block, so only some lengths.
+        // Each open verifies a block, so test only a sample of lengths.
         for len in (two..whole.len()).step_by(97) {
             fs::write(world.path(), &whole[..len]).unwrap();
             let mut copy = world.open().unwrap();
@@ -495,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_does_not_verify_is_not_written() {
+    fn invalid_block_is_not_written() {
         let chain = chain();
         let world = World::of(&chain[..2]);
         let before = world.bytes();
@@ -509,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_was_changed_is_found_when_the_copy_is_opened() {
+    fn modified_header_is_detected_on_open() {
         let world = World::of(&chain()[..3]);
         let whole = world.bytes();
         let one = World::of(&chain()[..1]).bytes().len();
@@ -528,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_at_the_end_are_an_unfinished_write_and_a_file_without_a_block_is_left_alone() {
+    fn trailing_zeros_are_truncated_but_foreign_file_is_kept() {
         let world = World::of(&chain()[..2]);
         let whole = world.bytes();
         fs::write(world.path(), [&whole[..], &[0; 5000]].concat()).unwrap();
@@ -542,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_may_begin_with_any_block_which_is_verified_under_its_config() {
+    fn partial_copy_is_verified_against_its_config() {
         let chain = chain();
         let is_config = |sealed: &&SealedBlock| block::is_config_block(&sealed.decode().unwrap());
         let configs: Vec<_> = chain.iter().filter(is_config).cloned().collect();
@@ -564,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn two_do_not_write_one_copy() {
+    fn second_writer_is_rejected() {
         let world = World::of(&chain()[..1]);
         let _open = world.open().unwrap();
         assert!(matches!(world.open(), Err(CopyError::InUse { .. })));

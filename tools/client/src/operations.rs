@@ -12,17 +12,17 @@ use crate::connection::Address;
 use crate::participation::{AdminError, ChannelInfo, answer, http, refused};
 use crate::tls::ClientTls;
 
-/// A healthy node answers much faster.
+/// A healthy node responds much faster.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// A node's answer to `/readyz`. Fabric's orderers lack it.
+/// A node's response to `/readyz`. Fabric's orderers lack this endpoint.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Readiness {
     /// `ready`, `not_ready`, `starting` or `stopping`.
     pub status: String,
     /// The node's clock, in RFC 3339.
     pub time: String,
-    /// Its version.
+    /// The node's version.
     pub version: String,
     /// Problems of the whole node.
     #[serde(default)]
@@ -30,15 +30,15 @@ pub struct Readiness {
     /// File systems that the node writes to.
     #[serde(default)]
     pub disks: Vec<Disk>,
-    /// Its own certificates.
+    /// The node's own certificates.
     #[serde(default)]
     pub certificates: Vec<Certificate>,
-    /// Its channels.
+    /// The node's channels.
     #[serde(default)]
     pub channels: Vec<ChannelReadiness>,
 }
 
-/// A channel in the answer to `/readyz`.
+/// A channel in the response to `/readyz`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChannelReadiness {
     /// Whether the node can order or serve the channel.
@@ -49,19 +49,19 @@ pub struct ChannelReadiness {
     /// Problems of the channel.
     #[serde(default)]
     pub reasons: Vec<Reason>,
-    /// The same as in the admin API.
+    /// Channel information, as in the admin API.
     #[serde(flatten)]
     pub info: ChannelInfo,
 }
 
 impl ChannelReadiness {
-    /// Time since the node got its last block, if it tells.
+    /// Time since the node received its last block, if reported.
     pub fn since_block(&self) -> Option<Duration> {
         let seconds = self.info.more.get("seconds_since_block")?.as_u64()?;
         Some(Duration::from_secs(seconds))
     }
 
-    /// Hash of its newest block's header, if it tells.
+    /// Header hash of the node's newest block, if reported.
     pub fn newest_hash(&self) -> Option<Hash> {
         let text = self.info.more.get("newest_hash")?.as_str()?;
         hex::decode(text).ok()?.try_into().ok()
@@ -71,18 +71,18 @@ impl ChannelReadiness {
 /// A problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
-    /// For programs, such as `no_leader`.
+    /// Machine-readable code, such as `no_leader`.
     pub code: String,
-    /// For people.
+    /// Human-readable description.
     pub message: String,
-    /// Whether it makes the node not ready; otherwise a warning.
+    /// Whether the problem makes the node not ready; otherwise it is a warning.
     pub blocking: bool,
 }
 
 /// A file system that a node writes to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disk {
-    /// What the node stores there.
+    /// The data that the node stores there.
     #[serde(rename = "use")]
     pub purpose: String,
     /// The folder.
@@ -99,20 +99,20 @@ pub struct Certificate {
     /// The setting that names it.
     #[serde(rename = "use")]
     pub purpose: String,
-    /// Its file.
+    /// Path of the certificate file.
     pub file: String,
-    /// Whose it is.
+    /// The certificate's subject.
     pub subject: String,
-    /// End of its validity.
+    /// Expiry time.
     pub not_after: String,
-    /// Whole days until it expires; negative if it has.
+    /// Whole days until expiry; negative if expired.
     pub days_left: i64,
 }
 
-/// An orderer's answer to `/version`.
+/// An orderer's response to `/version`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// Its version.
+    /// The orderer's version.
     #[serde(rename = "Version", default)]
     pub version: String,
     /// The commit it was built from.
@@ -120,7 +120,7 @@ pub struct Version {
     pub commit: String,
 }
 
-/// An orderer's answer to `/healthz`.
+/// An orderer's response to `/healthz`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
     /// `OK`, or another text.
@@ -218,7 +218,7 @@ fn refuse_without_certificate(status: StatusCode) -> Result<(), AdminError> {
     }
     Err(AdminError::Refused {
         status: status.as_u16(),
-        reason: "it requires a client certificate".to_owned(),
+        reason: "the listener requires a client certificate".to_owned(),
     })
 }
 
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_readiness_answer_is_read_with_its_channels() {
+    fn readiness_response_is_parsed_with_channels() {
         let text = r#"{"status":"not_ready","time":"2026-11-21T01:00:00Z","version":"0.1.0","reasons":[],
             "disks":[{"use":"blocks","folder":"/data","free_bytes":5,"total_bytes":10}],
             "certificates":[{"use":"General.TLS.Certificate","file":"/s.crt","subject":"CN=a",

@@ -1,5 +1,5 @@
-//! Which blocks of a channel a node has pruned and archived, and requests to prune (`docs/operating/retention.md`). Fabric's
-//! orderers know neither.
+//! A node's pruning and archive status for a channel, and prune requests (`docs/operating/retention.md`). Fabric's
+//! orderers support neither.
 
 use std::time::Duration;
 
@@ -32,25 +32,25 @@ pub fn parse_age(text: &str) -> Option<Duration> {
         .map(Duration::from_secs)
 }
 
-/// Where a node has the blocks of a channel.
+/// The storage locations of a channel's blocks on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Retention {
-    /// All blocks from this one on are on its disk.
+    /// First block from which all later blocks are on disk.
     pub first_block: u64,
-    /// What `FileLedger.Retain` keeps; none: everything.
+    /// The value of `FileLedger.Retain`; `None` keeps everything.
     pub retain: Option<String>,
-    /// The first block in its archive; none without one.
+    /// First block in the archive; `None` without an archive.
     pub archived_from: Option<u64>,
-    /// The block behind the last one there.
+    /// Number of the last archived block, plus one.
     pub archived_height: Option<u64>,
     /// Pruned blocks that are missing or unreadable in its archive.
     #[serde(default)]
     pub missing: Vec<BlockRange>,
-    /// Which member keeps blocks from being pruned.
+    /// Describes the member that prevents further pruning.
     pub held_back: Option<String>,
-    /// Why blocks are not archived, or not pruned.
+    /// The error that prevents archiving or pruning.
     pub trouble: Option<String>,
 }
 
@@ -68,19 +68,19 @@ pub struct BlockRange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ArchiveAcceptance {
-    /// Its path or URL; none if the node has no archive.
+    /// Path or URL of the archive; `None` if the node has no archive.
     pub location: Option<String>,
-    /// The pruned blocks that it lacks.
+    /// Pruned blocks that are missing from the archive.
     pub missing: Vec<BlockRange>,
 }
 
 impl Retention {
-    /// None if the node has all blocks, keeps them, and has no archive.
+    /// Returns `None` if the node has and keeps all blocks, and has no archive.
     pub fn of(info: &ChannelInfo) -> Option<Self> {
         Self::deserialize(info.more.get("retention")?).ok()
     }
 
-    /// The node serves all blocks from this one on.
+    /// Returns the first block from which the node serves all later blocks.
     pub fn serves_from(&self) -> u64 {
         let after_gaps = self.missing.last().map_or(0, |gap| gap.to.saturating_add(1));
         self.archived_from.unwrap_or(self.first_block).max(after_gaps)
@@ -90,31 +90,31 @@ impl Retention {
 /// Which blocks to prune.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PruneRequest {
-    /// In whole seconds. None: as `FileLedger.Retain` says.
+    /// Minimum age, in whole seconds. `None` uses `FileLedger.Retain`.
     pub older_than: Option<Duration>,
-    /// Only tells what would go.
+    /// Only report which blocks would be pruned.
     pub dry_run: bool,
-    /// Also blocks that neither the archive nor another orderer has.
+    /// Also prune blocks that neither the archive nor another orderer has.
     pub last_copy: bool,
 }
 
-/// What has left a node's disk, or would.
+/// The blocks that were pruned from a node's disk, or would be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct PruneReport {
-    /// The first block on the disk before.
+    /// First block on disk before pruning.
     pub from: u64,
-    /// The first one afterwards.
+    /// First block on disk after pruning.
     pub first_block: u64,
-    /// Size of the files in between.
+    /// Size of the pruned files.
     pub bytes: u64,
-    /// Who else has their blocks: `the archive`, or an orderer by its address.
+    /// Location of another copy of the blocks: `the archive`, or an orderer's address.
     pub copy: Option<String>,
-    /// Which member keeps more from going.
+    /// Describes the member that prevents further pruning.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held_back: Option<String>,
-    /// A node works for some seconds on each request. Another one goes on.
+    /// Whether another request is needed; a node prunes for only a few seconds per request.
     #[serde(skip_serializing)]
     pub unfinished: bool,
 }
@@ -133,7 +133,7 @@ impl PruneClient {
         Ok(Self { http, base })
     }
 
-    /// One request: see [`PruneReport::unfinished`].
+    /// Sends one prune request; see [`PruneReport::unfinished`].
     pub async fn prune(&self, channel: &ChannelId, request: PruneRequest) -> Result<PruneReport, AdminError> {
         let age = request
             .older_than

@@ -1,4 +1,4 @@
-//! YAML files as trees that know their lines: the crate `yaml`.
+//! YAML trees with line numbers, re-exported from the `yaml` crate.
 
 pub use ::yaml::{
     BYTES_MAX, Cursor, DEPTH_MAX, Document, Entry, Map, Node, Scalar, Value, YamlError, YamlFault, parse,
@@ -6,5 +6,5 @@ pub use ::yaml::{
 };
 
 /// The former name of [`Cursor`].
-#[deprecated(note = "it is called Cursor")]
+#[deprecated(note = "renamed to Cursor")]
 pub type Place<'a> = Cursor<'a>;

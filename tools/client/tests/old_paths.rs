@@ -1,4 +1,4 @@
-//! What applications wrote for this crate before parts of it moved to `sdk` must still compile, under the same paths.
+//! Application code written before parts of this crate moved to `sdk` must still compile with the same paths.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ async fn admin(file: &ConnectionFile, channel: &ChannelId) -> Result<ChannelInfo
     admin.info(channel).await
 }
 
-/// Matched as by a program that tells them apart.
+/// Matches the error variants as an application would.
 fn is_about_files(error: &ConnectionFileError) -> bool {
     match error {
         ConnectionFileError::Identity(MspFolderError::Settings(YamlError {
@@ -84,8 +84,8 @@ fn tells(errors: (&ConnectError, &DeliverError, &VerifyError)) -> [String; 3] {
 }
 
 #[test]
-fn what_was_written_for_this_crate_compiles() {
-    // Named once each: that they exist with these types is what is proved.
+fn code_using_old_paths_compiles() {
+    // Reference each item once to prove that it exists with these types.
     let _ = (session, stream, admin, tells);
     let _: fn(&[u8], Option<ClientCertificate<'_>>) -> Result<ClientTls, TlsError> = ClientTls::new;
     let _: fn(&Path, &str) -> Result<MspFolder, MspFolderError> = MspFolder::read;
@@ -100,7 +100,7 @@ fn what_was_written_for_this_crate_compiles() {
 }
 
 #[test]
-fn an_identity_that_is_not_there_is_told_as_before() {
+fn missing_identity_error_is_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let files = IdentityFiles {
         msp_id: "Org1MSP".to_owned(),

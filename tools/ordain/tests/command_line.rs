@@ -162,7 +162,7 @@ fn existing_identities_are_not_overwritten() {
     succeed(folder.path(), "crypto --org A:a.test");
     let output = ordain(folder.path(), "crypto --org A:a.test");
     assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains("exists already"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("already exists"), "{}", stderr(&output));
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn mismatched_key_is_reported_with_hint() {
     let text = stderr(&output);
     let told = format!(
         "error: {one}/client.crt: client certificate and key are unusable: the key does not match the certificate\n  \
-         next: give certificate and key of one pair\n"
+         next: give a matching certificate and key\n"
     );
     assert_eq!(text, told);
 }

@@ -1,4 +1,4 @@
-//! Certificates and revocation lists in one line each.
+//! One-line descriptions of certificates and revocation lists.
 
 use std::time::SystemTime;
 
@@ -10,10 +10,10 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
 use super::facts::{fingerprint, plain};
 
-/// Serial numbers shown of a revocation list.
+/// Maximum number of serial numbers shown for a revocation list.
 const SERIALS_MAX: usize = 8;
 
-/// Subject, serial number and last day of the (first) certificate in `pem`.
+/// Returns the subject, serial number and expiry date of the first certificate in `pem`.
 pub fn line(pem: &[u8]) -> String {
     match Certificate::from_pem(pem) {
         Ok(certificate) => describe(&certificate),
@@ -21,7 +21,7 @@ pub fn line(pem: &[u8]) -> String {
     }
 }
 
-/// Common name and serial number: enough to find one that is described elsewhere.
+/// Returns the common name and serial number, which identify a certificate described elsewhere.
 pub fn name(pem: &[u8]) -> String {
     match Certificate::from_pem(pem) {
         Ok(certificate) => {
@@ -42,7 +42,7 @@ fn describe(certificate: &Certificate) -> String {
 pub fn identity(serialized: &[u8]) -> String {
     match SerializedIdentity::decode(serialized) {
         Ok(identity) => format!("{}: {}", plain(&identity.mspid), line(&identity.id_bytes)),
-        Err(_) => format!("no identity: {}", fingerprint(serialized)),
+        Err(_) => format!("invalid identity: {}", fingerprint(serialized)),
     }
 }
 
@@ -59,7 +59,7 @@ pub fn revocation_list(list: &[u8]) -> String {
     let block = pem::parse(list).ok();
     let der = block.as_ref().map_or(list, pem::Pem::contents);
     let Ok((_, list)) = CertificateRevocationList::from_der(der) else {
-        return format!("no revocation list: {}", fingerprint(list));
+        return format!("invalid revocation list: {}", fingerprint(list));
     };
     let serials: Vec<_> = list
         .iter_revoked_certificates()

@@ -33,7 +33,7 @@ use facts::Fact;
 /// A changed element.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Change {
-    /// Its key.
+    /// Key of the element.
     #[serde(flatten, serialize_with = "as_path_and_kind")]
     pub key: Key,
     /// The old version; none if it is new.
@@ -47,7 +47,7 @@ pub struct Change {
 /// A changed part of an element.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Detail {
-    /// Its label.
+    /// Label of the part.
     pub name: String,
     /// The old text; none if it is new.
     pub old: Option<String>,
@@ -58,11 +58,11 @@ pub struct Detail {
 /// The kind of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// It is new.
+    /// The element was added.
     Added,
-    /// It was removed.
+    /// The element was removed.
     Removed,
-    /// It has other content.
+    /// The element's content changed.
     Changed,
 }
 
@@ -107,9 +107,8 @@ fn kind_name(kind: Kind) -> &'static str {
     }
 }
 
-/// The differences between two root groups, from the root down: each group before its members, and of these first
-/// values, then policies, then groups. A different version is a difference, since a group gets one when its members
-/// change.
+/// Returns the differences between two root groups, top-down: each group precedes its values, policies and subgroups,
+/// in that order. A version change counts as a difference, because a group's version changes with its members.
 pub fn changes(old: &ConfigGroup, new: &ConfigGroup) -> Vec<Change> {
     let mut found = Vec::new();
     compare_groups(&format!("/{ROOT}"), Some(old), Some(new), &mut found);
@@ -143,7 +142,7 @@ fn compare_groups(path: &str, old: Option<&ConfigGroup>, new: Option<&ConfigGrou
     );
 }
 
-/// Each key of the two maps with both values.
+/// Calls `each` for every key of either map, with both values.
 fn pairs<'a, T>(
     old: Option<&'a BTreeMap<String, T>>,
     new: Option<&'a BTreeMap<String, T>>,
@@ -176,7 +175,7 @@ fn compare_values(path: String, old: Option<&ConfigValue>, new: Option<&ConfigVa
     change(Key::value(path), versions, details)
 }
 
-/// For values with equal content and different bytes: another order, or unknown fields.
+/// Reports values with equal content but different bytes, caused by field order or unknown fields.
 fn encoding(old: &[u8], new: &[u8]) -> Option<Detail> {
     (old != new).then(|| Detail {
         name: "order or encoding".to_owned(),
@@ -213,7 +212,7 @@ fn change(
     })
 }
 
-/// Only for elements that exist before and after.
+/// Compares the `mod_policy` of an element that exists both before and after.
 fn mod_policy(old: Option<&String>, new: Option<&String>) -> Vec<Detail> {
     match (old, new) {
         (Some(old), Some(new)) if old != new => vec![Detail {

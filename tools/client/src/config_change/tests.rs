@@ -42,7 +42,7 @@ fn shown(edited: Config) -> String {
 }
 
 #[test]
-fn a_tree_shows_old_and_new_where_they_stand() {
+fn tree_shows_old_and_new_values_in_place() {
     let edited = set_batch(
         config("raft-three"),
         &BatchChange {
@@ -94,7 +94,7 @@ fn policies_are_shown_as_rules() {
 }
 
 #[test]
-fn rules_read_back_as_they_were_written() {
+fn rules_round_trip_through_text() {
     for (kind, rule) in [
         ("ImplicitMeta", "ANY Readers"),
         ("ImplicitMeta", "ALL Admins"),
@@ -113,7 +113,7 @@ fn rules_read_back_as_they_were_written() {
 }
 
 #[test]
-fn a_policy_that_cannot_be_read_is_described() {
+fn undecodable_policy_is_described() {
     let text = policy_text::policy(&Policy {
         r#type: 1,
         value: Bytes::from_static(b"\xff\xff"),
@@ -122,7 +122,7 @@ fn a_policy_that_cannot_be_read_is_described() {
 }
 
 #[test]
-fn what_goes_is_listed_with_all_it_held() {
+fn removed_group_is_listed_with_its_content() {
     let text = shown(remove_organisation(config("raft-three"), Part::Application, "Org2").unwrap());
     for line in [
         "    - group Org2\n",
@@ -136,7 +136,7 @@ fn what_goes_is_listed_with_all_it_held() {
 }
 
 #[test]
-fn certificates_and_lists_are_told_by_subject_serial_and_day() {
+fn certificates_and_crls_show_subject_serial_and_date() {
     let list = MspFolder::read(&vector("crypto/extra/org1-msp-crl"), "Org1MSP").unwrap();
     let list = list.settings.revocation_list[0].clone();
     let text = shown(revoke(config("raft-three"), "Org1", &list).unwrap());
@@ -178,7 +178,7 @@ fn every_value_of_every_channel_can_be_described() {
 }
 
 #[test]
-fn a_value_in_other_bytes_is_not_passed_over() {
+fn change_of_encoding_alone_is_reported() {
     let mut edited = config("raft-three");
     let root = edited.channel_group.as_mut().unwrap();
     let value = root
@@ -215,7 +215,7 @@ fn versions_are_shown_on_request() {
 }
 
 #[test]
-fn texts_of_others_cannot_steer_a_terminal() {
+fn control_characters_are_removed_from_output() {
     let mut edited = config("raft-three");
     let root = edited.channel_group.as_mut().unwrap();
     root.mod_policy = "Admins\u{1b}[2J".to_owned();

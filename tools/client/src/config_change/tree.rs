@@ -19,7 +19,7 @@ const STEP: &str = "  ";
 const RED: &str = "31";
 const GREEN: &str = "32";
 const YELLOW: &str = "33";
-/// Longer pairs of old and new text get a line each.
+/// Old and new text are printed on separate lines if together they exceed this length.
 const LINE_CHARS_MAX: usize = 80;
 
 /// Displays changes in the order of [`changes`](super::changes).
@@ -27,9 +27,9 @@ const LINE_CHARS_MAX: usize = 80;
 pub struct Tree<'a> {
     /// The changes.
     pub changes: &'a [Change],
-    /// Also shows versions, and groups of which only the version changes.
+    /// Whether to show versions, and groups whose only change is the version.
     pub versions: bool,
-    /// For terminals.
+    /// Whether to use terminal colours.
     pub colours: bool,
 }
 

@@ -39,7 +39,7 @@ pub fn set_batch(mut config: Config, change: &BatchChange) -> Result<Config, Edi
     Ok(config)
 }
 
-/// Another notation of the same duration is not a change.
+/// A different notation of the same duration is not a change.
 fn set_timeout(orderer: &mut Group<'_>, timeout: Duration) -> Result<(), EditError> {
     if timeout.is_zero() {
         let path = orderer.path_of(keys::BATCH_TIMEOUT);

@@ -1,7 +1,7 @@
 //! The consenters of a BFT channel (`docs/spec/rules.md` §8.5).
 //!
-//! They are a value of their own, and the policy `BlockValidation` names each of them: both change together. Any number may be
-//! changed at a time.
+//! The consenters are stored in their own value, and the `BlockValidation` policy names each of them, so both change
+//! together. Any number of consenters may change at once.
 
 use bytes::Bytes;
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
@@ -20,16 +20,16 @@ use super::policy::set_policy;
 use crate::connection::Address;
 use crate::genesis::bft_options;
 
-/// Who signs blocks for a consenter.
+/// The block signing identity of a consenter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enrolment {
-    /// MSP id of its organisation.
+    /// MSP id of the consenter's organisation.
     pub msp_id: String,
-    /// Its enrolment certificate, as a PEM file.
+    /// The enrolment certificate, in PEM.
     pub certificate: Bytes,
 }
 
-/// Adds a consenter, with the next id that is free.
+/// Adds a consenter with the next free id.
 pub fn add(
     config: Config,
     address: &Address,
@@ -115,7 +115,7 @@ pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> R
         let (_, enrolment) = enrolment.ok_or_else(|| EditError::Enrolment {
             path: members.path.clone(),
             address: member.address(),
-            reason: "it is missing".to_owned(),
+            reason: "not provided".to_owned(),
         })?;
         member.msp_id.clone_from(&enrolment.msp_id);
         member.identity = enrolment.certificate.clone();
@@ -133,7 +133,7 @@ pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> R
     set_members(config, members.list)
 }
 
-/// Sets the policy `BlockValidation` of a BFT channel to the one that follows from its consenters.
+/// Derives the `BlockValidation` policy of a BFT channel from its consenters.
 pub fn derive_block_validation(config: Config) -> Result<Config, EditError> {
     change(config, |_| Ok(()))
 }
@@ -141,7 +141,7 @@ pub fn derive_block_validation(config: Config) -> Result<Config, EditError> {
 type Members = ConsenterList<Consenter>;
 
 impl Members {
-    /// The consenter at `index` must have valid certificates, and an enrolment key that no other one has.
+    /// Checks that the consenter at `index` has valid certificates and a unique enrolment key.
     fn check(&self, index: usize) -> Result<(), EditError> {
         let member = &self.list[index];
         for pem in [&member.client_tls_cert, &member.server_tls_cert] {
@@ -155,7 +155,8 @@ impl Members {
         let enrolled = Certificate::from_pem(&member.identity).map_err(|error| refused(error.to_string()))?;
         if enrolled.uses_ed25519() {
             return Err(refused(
-                "BFT does not take Ed25519; ordain crypto --key p256 makes others (docs/operating/bft.md#ed25519-nodes)"
+                "BFT does not accept Ed25519; ordain crypto --key p256 creates P-256 identities \
+                 (docs/operating/bft.md#ed25519-nodes)"
                     .to_owned(),
             ));
         }
@@ -165,7 +166,7 @@ impl Members {
         };
         let mut others = self.list.iter().enumerate().filter(|(other, _)| *other != index);
         match others.find(|(_, other)| has_same_key(other)) {
-            Some((_, other)) => Err(refused(format!("consenter {} has it already", other.address()))),
+            Some((_, other)) => Err(refused(format!("already used by consenter {}", other.address()))),
             None => Ok(()),
         }
     }

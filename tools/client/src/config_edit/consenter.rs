@@ -24,14 +24,14 @@ use crate::crypto::pem_block;
 /// The TLS certificates of a consenter, as PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsCertificates {
-    /// For outgoing connections.
+    /// Certificate for outgoing connections.
     pub client: Bytes,
-    /// For its listener.
+    /// Certificate for the listener.
     pub server: Bytes,
 }
 
 impl TlsCertificates {
-    /// The same certificate, in DER, for both.
+    /// Uses one DER certificate for both client and server.
     pub fn of_der(der: &[u8]) -> Self {
         let pem = Bytes::from(pem_block("CERTIFICATE", der));
         Self {
@@ -44,13 +44,13 @@ impl TlsCertificates {
 /// New TLS certificates of a consenter; `None` leaves one unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsChange {
-    /// For outgoing connections.
+    /// Certificate for outgoing connections.
     pub client: Option<Bytes>,
-    /// For its listener.
+    /// Certificate for the listener.
     pub server: Option<Bytes>,
 }
 
-/// Adds a consenter at the end of the list. One of a BFT channel needs [`bft_consenter::add`].
+/// Appends a consenter to the list. For a BFT channel, use [`bft_consenter::add`].
 pub fn add_consenter(
     mut config: Config,
     address: &Address,
@@ -60,13 +60,13 @@ pub fn add_consenter(
         return Err(EditError::Enrolment {
             path: Group::orderer(&mut config)?.path_of(keys::ORDERERS),
             address: address.to_string(),
-            reason: "it is missing".to_owned(),
+            reason: "not provided".to_owned(),
         });
     }
     change(config, |members| members.add(address, certificates))
 }
 
-/// Adds a node: a consenter of a raft or BFT channel, whose address is an endpoint of its organisation as well.
+/// Adds a node as a consenter of a Raft or BFT channel, and as an endpoint of its organisation.
 pub fn add_node(
     mut config: Config,
     address: &Address,
@@ -89,7 +89,7 @@ pub fn remove_consenter(mut config: Config, address: &Address) -> Result<Config,
     change(config, |members| members.remove(address))
 }
 
-/// Replaces a consenter by another node: its address, its certificates, or both. Its position and its raft id stay.
+/// Replaces a consenter's address, certificates, or both. Its position and Raft id are preserved.
 pub fn replace_consenter(
     mut config: Config,
     old: &Address,

@@ -65,7 +65,7 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Writes a value. If the content is equal, the old bytes stay, whatever their encoding.
+    /// Writes a value. If the content is unchanged, the existing encoding is preserved.
     pub(super) fn set<M: Message + Default + PartialEq>(&mut self, key: &str, message: &M) {
         let old = self.content.values.get(key);
         if old.is_some_and(|old| M::decode(old.value.clone()).as_ref() == Ok(message)) {

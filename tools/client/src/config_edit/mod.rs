@@ -9,7 +9,7 @@
 //! |---|---|
 //! | [`batch`] | limits and timeout of blocks |
 //! | [`organisation`] | organisations, their endpoints and anchor peers |
-//! | [`msp`] | an organisation's authorities and revocation lists |
+//! | [`msp`] | an organisation's CAs and revocation lists |
 //! | [`consenter`], [`bft_consenter`] | the consenters of a raft channel, and of a BFT channel |
 //! | [`options`] | options of raft and BFT |
 //! | [`policy`] | policies and access lists |
@@ -34,7 +34,7 @@ mod tests;
 
 use configtx::tree::KeyError;
 
-/// Why a config cannot be changed. The config stays unchanged.
+/// Error editing a config. The config is left unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum EditError {
     /// The config lacks this group.
@@ -50,27 +50,27 @@ pub enum EditError {
         path: String,
     },
     /// A value cannot be decoded.
-    #[error("{path} does not decode: {source}")]
+    #[error("cannot decode {path}: {source}")]
     Decode {
         /// Path of the value.
         path: String,
         /// The decoding error.
         source: prost::DecodeError,
     },
-    /// The element to add exists already.
-    #[error("{path} exists already")]
+    /// The element to add already exists.
+    #[error("{path} already exists")]
     Exists {
         /// Path of the element.
         path: String,
     },
     /// An invalid name.
-    #[error("{path}: {name:?} cannot be a name: {reason}")]
+    #[error("{path}: invalid name {name:?}: {reason}")]
     Name {
         /// Path of the group.
         path: String,
         /// The name.
         name: String,
-        /// Why it is invalid.
+        /// The reason that the name is invalid.
         reason: KeyError,
     },
     /// A path that does not lead to this kind of element.
@@ -84,15 +84,15 @@ pub enum EditError {
         example: &'static str,
     },
     /// Neither applications nor orderers have an organisation of this name.
-    #[error("no organisation is called {name}; there are {}", list(known))]
+    #[error("unknown organisation {name}; the organisations are {}", list(known))]
     NoOrganisation {
         /// The requested name.
         name: String,
         /// Paths of the existing organisations.
         known: Vec<String>,
     },
-    /// The last organisation of a group cannot be removed: nobody could change the group any more.
-    #[error("{path} is the last organisation of its group; without it nobody could change the group")]
+    /// The last organisation of a group cannot be removed, because the group could then never be changed.
+    #[error("{path} is the last organisation of its group; without it the group could never be changed")]
     LastOrganisation {
         /// The organisation.
         path: String,
@@ -106,11 +106,11 @@ pub enum EditError {
         consenters: Vec<String>,
     },
     /// The MSP id of an organisation cannot change.
-    #[error("{path} is {is:?} and stays so, it cannot become {given:?}")]
+    #[error("{path}: cannot change the MSP id from {is:?} to {given:?}")]
     MspId {
         /// The value with the MSP.
         path: String,
-        /// The present id.
+        /// The current id.
         is: String,
         /// The new id.
         given: String,
@@ -129,17 +129,17 @@ pub enum EditError {
         /// The value with the MSP.
         path: String,
     },
-    /// The revocation list is from another authority.
+    /// The revocation list was issued by another CA.
     #[error(
-        "{path}: the revocation list is by {issuer:?}, and the authorities are {}",
+        "{path}: the revocation list is issued by {issuer:?}, but the organisation's CAs are {}",
         list(authorities)
     )]
     ForeignRevocationList {
         /// The value with the MSP.
         path: String,
-        /// Its issuer.
+        /// Issuer of the revocation list.
         issuer: String,
-        /// Subjects of the organisation's authorities.
+        /// Subjects of the organisation's CAs.
         authorities: Vec<String>,
     },
     /// Only raft and BFT channels have consenters.
@@ -158,14 +158,14 @@ pub enum EditError {
         /// The configured type.
         kind: String,
     },
-    /// BFT does not take a consenter with this enrolment certificate, or with none.
+    /// The enrolment certificate of a BFT consenter is missing or unacceptable.
     #[error("{path}: enrolment certificate of {address}: {reason}")]
     Enrolment {
         /// The value with the consenters.
         path: String,
         /// Address of the consenter.
         address: String,
-        /// Why it is refused.
+        /// The reason for the rejection.
         reason: String,
     },
     /// Only solo channels can be converted to raft.
@@ -186,8 +186,8 @@ pub enum EditError {
         /// Addresses of the existing consenters.
         known: Vec<String>,
     },
-    /// A consenter has this address.
-    #[error("{path}: {address} is a consenter already")]
+    /// A consenter with this address already exists.
+    #[error("{path}: {address} is already a consenter")]
     IsConsenter {
         /// The value with the consenters.
         path: String,
@@ -195,7 +195,7 @@ pub enum EditError {
         address: String,
     },
     /// No two consenters may share a TLS certificate.
-    #[error("{path}: consenter {address} has this TLS certificate already")]
+    #[error("{path}: consenter {address} already has this TLS certificate")]
     CertificateTaken {
         /// The value with the consenters.
         path: String,
@@ -209,7 +209,7 @@ pub enum EditError {
         path: String,
         /// Address of the consenter.
         address: String,
-        /// Why it is invalid.
+        /// The certificate error.
         source: configtx::identity::CertificateError,
     },
     /// The last consenter cannot be removed.
@@ -217,11 +217,11 @@ pub enum EditError {
     LastConsenter {
         /// The value with the consenters.
         path: String,
-        /// Its address.
+        /// Address of the consenter.
         address: String,
     },
     /// An unknown capability: nodes of this version would refuse the config.
-    #[error("{path}: capability {name} is not known here")]
+    #[error("{path}: unknown capability {name}")]
     Capability {
         /// The value with the capabilities.
         path: String,

@@ -1,4 +1,4 @@
-//! An organisation's authorities and revocation lists.
+//! An organisation's CAs and revocation lists.
 //!
 //! An organisation that runs orderers and uses the channel has its MSP in two groups, which must be equal
 //! (`docs/spec/rules.md` §8.1). So a change applies to every group with this MSP id.
@@ -18,9 +18,9 @@ use super::organisation::no_organisation;
 const X509: i32 = 0;
 const PARTS: [&str; 2] = [keys::ORDERER, keys::APPLICATION];
 
-/// Replaces an organisation's authorities, administrators and roles by those of `settings`.
+/// Replaces an organisation's CAs, administrators and roles with those in `settings`.
 ///
-/// Existing revocation lists stay, before those of `settings`, so that revoked certificates stay revoked.
+/// Existing revocation lists are kept, ahead of those in `settings`, so that revoked certificates stay revoked.
 pub fn set_msp(config: Config, name: &str, settings: &FabricMspConfig) -> Result<Config, EditError> {
     change_msp(config, name, |path, old| {
         if old.name != settings.name {
@@ -44,8 +44,8 @@ pub fn set_msp(config: Config, name: &str, settings: &FabricMspConfig) -> Result
 
 /// Adds the revocation list `list` (PEM or DER) to an organisation's MSP.
 ///
-/// It must be issued by one of the organisation's authorities. It applies as soon as it is in the config, whatever
-/// its own dates are.
+/// The list must be issued by one of the organisation's CAs. It takes effect as soon as it is in the config, regardless
+/// of its own dates.
 pub fn revoke(config: Config, name: &str, list: &Bytes) -> Result<Config, EditError> {
     change_msp(config, name, |path, msp| {
         let issuer = issuer(list).ok_or_else(|| EditError::RevocationList {

@@ -1,4 +1,4 @@
-//! Options of the consensus type, by the names that its messages have for them.
+//! Options of the consensus type, addressed by their protobuf field names.
 
 use bytes::Bytes;
 use configtx::consensus_metadata::{BFT, ETCDRAFT, RaftMetadata};
@@ -12,8 +12,8 @@ use serde_json::{Map, Value};
 use super::EditError;
 use super::group::{Group, decode};
 
-/// Changes options of a raft or BFT channel. Each is a name, such as `leader_heartbeat_timeout` or, as `configtx.yaml` has it,
-/// `LeaderHeartbeatTimeout`, and its new value.
+/// Changes options of a Raft or BFT channel. Each change is a name, such as `leader_heartbeat_timeout` or its
+/// `configtx.yaml` form `LeaderHeartbeatTimeout`, and a new value.
 pub fn set_options(mut config: Config, changes: &[(String, String)]) -> Result<Config, EditError> {
     let mut orderer = Group::orderer(&mut config)?;
     let path = orderer.path_of(keys::CONSENSUS_TYPE);
@@ -44,7 +44,7 @@ pub fn set_options(mut config: Config, changes: &[(String, String)]) -> Result<C
     Ok(config)
 }
 
-/// The message of this type with other values. As JSON it has a member for each field.
+/// Applies `changes` to a serialized message by way of its JSON form, which has a member for each field.
 fn changed(type_name: &str, message: &[u8], changes: &[(String, String)]) -> Result<Bytes, String> {
     let strict = protojson::Options::default();
     let text = protojson::decode(type_name, message, strict).map_err(|error| error.to_string())?;
@@ -53,7 +53,7 @@ fn changed(type_name: &str, message: &[u8], changes: &[(String, String)]) -> Res
         let Some(member) = members.get_mut(&snake_case(name)) else {
             let known: Vec<_> = members.keys().map(String::as_str).collect();
             return Err(format!(
-                "no option is called {name}; there are {}",
+                "unknown option {name}; the options are {}",
                 known.join(", ")
             ));
         };

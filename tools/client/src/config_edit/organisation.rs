@@ -13,9 +13,9 @@ use crate::connection::Address;
 /// The role of an organisation on a channel. It may have both, in two groups with the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// It runs orderers.
+    /// The organisation runs orderers.
     Orderer,
-    /// It uses the channel.
+    /// The organisation uses the channel.
     Application,
 }
 
@@ -52,9 +52,9 @@ pub fn add_organisation(
 
 /// Removes an organisation from one part of the channel.
 ///
-/// The last one stays, since the organisations' administrators administer the group. An organisation with BFT
-/// consenters stays as well. Raft consenters belong to no organisation in the config; nodes refuse to remove the
-/// authority of one.
+/// The last organisation cannot be removed, because the organisations' administrators administer the group. Neither can
+/// an organisation with BFT consenters. Raft consenters belong to no organisation in the config; nodes reject the
+/// removal of a consenter's CA.
 pub fn remove_organisation(mut config: Config, part: Part, name: &str) -> Result<Config, EditError> {
     let parent = Group::find(&mut config, &[part.group()])?;
     let path = parent.path_of(name);
@@ -103,7 +103,7 @@ pub fn set_endpoints(mut config: Config, name: &str, addresses: &[Address]) -> R
     Ok(config)
 }
 
-/// Adds an endpoint to the orderer organisation with the MSP id `id`, unless it has it.
+/// Adds an endpoint to the orderer organisation with MSP id `id`, unless it is already listed.
 pub fn add_endpoint(mut config: Config, id: &str, address: &Address) -> Result<Config, EditError> {
     let orderer = Group::orderer(&mut config)?;
     let mut orgs = orderer.content.groups.iter();

@@ -24,8 +24,7 @@ pub enum CapabilityGroup {
 
 /// Replaces the capabilities of a group.
 ///
-/// Those of the channel and of the orderers must be known to this version; those of the applications concern only
-/// peers.
+/// Channel and orderer capabilities must be known to this version. Application capabilities concern only peers.
 pub fn set_capabilities(
     mut config: Config,
     group: CapabilityGroup,

@@ -1,4 +1,4 @@
-//! A config update with its signatures, as the file that signers pass on.
+//! A config update with its signatures, in the file format that signers exchange.
 //!
 //! The file is a serialized `common.Envelope` of type `CONFIG_UPDATE`. Signing keeps the bytes of the update and of
 //! earlier signatures, and rebuilds the envelope (`docs/spec/tools.md` §5).
@@ -26,14 +26,14 @@ pub struct UpdateEnvelope {
     content: ConfigUpdateEnvelope,
 }
 
-/// Why bytes are not a config update.
+/// Error parsing a config update file.
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateFileError {
     /// The envelope lacks the usual headers.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The envelope has another type.
-    #[error("header type is {found}, and that of a config update is {}", HeaderType::ConfigUpdate as i32)]
+    #[error("header type is {found}, but a config update has type {}", HeaderType::ConfigUpdate as i32)]
     Type {
         /// The type.
         found: i32,
@@ -43,13 +43,13 @@ pub enum UpdateFileError {
     Channel {
         /// The name.
         name: String,
-        /// Why.
+        /// The reason that the name is invalid.
         source: ChannelIdError,
     },
     /// A message cannot be decoded.
-    #[error("{what} does not decode: {source}")]
+    #[error("cannot decode {what}: {source}")]
     Decode {
-        /// Its type.
+        /// Name of the message.
         what: &'static str,
         /// The decoding error.
         source: prost::DecodeError,
@@ -135,12 +135,12 @@ impl UpdateEnvelope {
         policy.is_some_and(|policy| policy.evaluate_identities(&signers).is_ok())
     }
 
-    /// Adds a signature after the existing ones. Blocks for as long as an HSM with the key fails.
+    /// Appends a signature. Blocks for as long as the HSM that holds the key is failing.
     pub fn sign(&mut self, identity: &SigningIdentity, nonce: Nonce) {
         identity.until_signed(|| self.try_sign(identity, nonce));
     }
 
-    /// [`sign`](Self::sign), unless the HSM fails.
+    /// Like [`sign`](Self::sign), but returns an error if the HSM fails.
     pub fn try_sign(&mut self, identity: &SigningIdentity, nonce: Nonce) -> Result<(), SignError> {
         let header = signature_header(identity, nonce);
         let signature = identity.try_sign(&[&header[..], self.config_update()].concat())?;
@@ -157,7 +157,7 @@ impl UpdateEnvelope {
         sender.until_signed(|| self.try_seal(sender, nonce, now))
     }
 
-    /// [`seal`](Self::seal), unless an HSM with the key fails.
+    /// Like [`seal`](Self::seal), but returns an error if the HSM fails.
     pub fn try_seal(
         &self,
         sender: &SigningIdentity,

@@ -1,4 +1,4 @@
-//! What an update changes, and which signatures it has and needs.
+//! Explains an update's changes, and its present and required signatures.
 
 use configtx::Bundle;
 use configtx::explain::{Explanation, explain};
@@ -9,17 +9,17 @@ use protos::wire::common::{Config, ConfigGroup};
 use super::UpdateEnvelope;
 use crate::config_change::{Change, changes};
 
-/// An update compared with the config in force.
+/// An update compared with the current config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExplainedUpdate {
-    /// Differences from the config in force.
+    /// Differences from the current config.
     pub changes: Vec<Change>,
-    /// The policies that it must satisfy, and its signatures.
+    /// The policies that the update must satisfy, and its signatures.
     pub explanation: Explanation,
 }
 
 impl ExplainedUpdate {
-    /// Judges `update` as a node with the config `current` would.
+    /// Validates `update` as a node with the config `current` would.
     pub fn new(current: &Bundle, update: &UpdateEnvelope) -> Result<Self, UpdateError> {
         let update = Update::read(update.data())?;
         let explanation = explain(&update, current)?;
@@ -42,7 +42,7 @@ impl ExplainedUpdate {
 }
 
 impl UpdateEnvelope {
-    /// The config that the update leads to from `current`, whatever its signatures.
+    /// Returns the config that results from applying the update to `current`, ignoring signatures.
     pub fn applied_to(&self, current: &Bundle) -> Result<Config, UpdateError> {
         Ok(Config {
             sequence: current.sequence().0.wrapping_add(1),

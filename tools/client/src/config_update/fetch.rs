@@ -1,4 +1,4 @@
-//! Fetches the config in force.
+//! Fetches the current config.
 
 use configtx::Bundle;
 use configtx::bundle::BundleError;
@@ -20,7 +20,7 @@ pub struct FetchedConfig {
     pub newest: BlockNumber,
 }
 
-/// Why the config cannot be fetched.
+/// Error fetching the config.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     /// The node does not deliver blocks.
@@ -42,11 +42,11 @@ pub enum FetchError {
     Config {
         /// Number of the block.
         number: BlockNumber,
-        /// Why the config is invalid.
+        /// The validation error.
         source: Box<BundleError>,
     },
     /// The config belongs to another channel.
-    #[error("the node was asked for channel {asked} and delivered the config of {got}")]
+    #[error("requested channel {asked}, but the node delivered the config of {got}")]
     OtherChannel {
         /// The requested channel.
         asked: ChannelId,

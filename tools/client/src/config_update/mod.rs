@@ -7,9 +7,9 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`envelope`] | the file that signers pass on |
-//! | [`explain`] | what an update changes, and who has to sign it |
-//! | [`fetch`] | the config in force |
+//! | [`envelope`] | the file that signers exchange |
+//! | [`explain`] | an update's changes and required signatures |
+//! | [`fetch`] | the current config |
 //! | [`submit`] | waiting for the block with an update |
 
 pub mod envelope;

@@ -1,4 +1,4 @@
-//! Waits until an update is in a block, or cannot be in one any more.
+//! Waits until an update is committed, or can no longer be committed.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub struct OrderedUpdate {
 #[deprecated(note = "renamed to OrderedUpdate")]
 pub type Ordered = OrderedUpdate;
 
-/// Why an update was not found in a block.
+/// Error waiting for an update to be committed.
 #[derive(Debug, thiserror::Error)]
 pub enum WaitError {
     /// Another update was ordered first, and this one is outdated. It will never be ordered.
@@ -40,11 +40,11 @@ pub enum WaitError {
     Overtaken {
         /// Block with the other update.
         number: BlockNumber,
-        /// Why this one does not fit.
+        /// The reason that this update no longer applies.
         reason: Box<UpdateError>,
     },
-    /// Not found in time. It may still be ordered.
-    #[error("the update was accepted and was in no block within {} s; it may be ordered yet", time_max.as_secs())]
+    /// The update was not found in time. It may still be ordered.
+    #[error("the update was accepted but not committed within {} s; it may still be ordered", time_max.as_secs())]
     Timeout {
         /// The time limit.
         time_max: Duration,
@@ -60,7 +60,7 @@ pub enum WaitError {
     Block {
         /// Number of the block.
         number: BlockNumber,
-        /// Why.
+        /// The decoding error.
         source: ConfigBlockError,
     },
     /// A config block has an invalid config.
@@ -68,12 +68,12 @@ pub enum WaitError {
     Config {
         /// Number of the block.
         number: BlockNumber,
-        /// Why.
+        /// The validation error.
         source: Box<BundleError>,
     },
 }
 
-/// Reads blocks from `first` on until one has `update`, for at most `time_max`.
+/// Reads blocks starting at `first` until one contains `update`, for at most `time_max`.
 ///
 /// Of several updates that were computed from the same config and change the same elements, only the first one
 /// ordered is valid; nodes drop the others silently (`docs/spec/rules.md` §4). This function reports that.
@@ -92,7 +92,7 @@ pub async fn wait_until_ordered(
     let look = async {
         loop {
             let block = stream.next().await?.ok_or_else(|| DeliverError::Malformed {
-                reason: "a stream without an end came to its end".to_owned(),
+                reason: "the block stream ended unexpectedly".to_owned(),
             })?;
             if let Some(ordered) = judge(&block, update)? {
                 return Ok(ordered);

@@ -76,7 +76,7 @@ fn seal(update: &UpdateEnvelope) -> Bytes {
 }
 
 #[test]
-fn a_signature_leaves_the_update_and_earlier_signatures_as_they_are() {
+fn signing_preserves_update_and_earlier_signatures() {
     let given = file("updates/batchsize-bad-then-good-sig.pb");
     let before = ConfigUpdateEnvelope::decode(Opened::open(given.clone()).unwrap().data).unwrap();
     let mut update = UpdateEnvelope::from_bytes(given).unwrap();
@@ -105,7 +105,7 @@ fn a_signature_leaves_the_update_and_earlier_signatures_as_they_are() {
 }
 
 #[test]
-fn the_envelope_around_it_is_dated_in_seconds_and_names_no_transaction() {
+fn envelope_has_whole_second_timestamp_and_no_tx_id() {
     let opened = Opened::open(seal(&larger_batch())).unwrap();
     let expected = ChannelHeader {
         r#type: HeaderType::ConfigUpdate as i32,
@@ -121,7 +121,7 @@ fn the_envelope_around_it_is_dated_in_seconds_and_names_no_transaction() {
 }
 
 #[test]
-fn an_envelope_made_by_hand_is_taken() {
+fn manually_built_envelope_is_accepted() {
     let header = ChannelHeader {
         r#type: HeaderType::ConfigUpdate as i32,
         channel_id: "raft-three".into(),
@@ -144,12 +144,12 @@ fn an_envelope_made_by_hand_is_taken() {
 }
 
 #[test]
-fn other_envelopes_are_no_updates() {
+fn other_envelope_types_are_rejected() {
     let other = signer().transaction(Bytes::from_static(b"data")).bytes;
     let error = UpdateEnvelope::from_bytes(other).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "header type is 3, and that of a config update is 2"
+        "header type is 3, but a config update has type 2"
     );
     UpdateEnvelope::from_bytes(Bytes::from_static(b"junk")).unwrap_err();
 }
@@ -191,7 +191,7 @@ async fn wait(
 const LONG: Duration = Duration::from_mins(1);
 
 #[tokio::test]
-async fn an_update_is_seen_in_its_block_whoever_submitted_it() {
+async fn update_is_found_regardless_of_submitter() {
     let mut update = larger_batch();
     let config = after(&update);
     update.sign(&identity("Org1MSP", "admin-org1"), [3; 24]);
@@ -202,7 +202,7 @@ async fn an_update_is_seen_in_its_block_whoever_submitted_it() {
 }
 
 #[tokio::test]
-async fn a_lost_race_is_told_with_its_reason() {
+async fn conflicting_update_is_reported_with_reason() {
     let winner = file("updates/batchsize.pb");
     let config = Config::decode(file("updates/batchsize.result.pb")).unwrap();
     let error = wait(vec![ordered(winner, &config)], &larger_batch(), LONG)
@@ -226,7 +226,7 @@ async fn a_lost_race_is_told_with_its_reason() {
 }
 
 #[tokio::test]
-async fn another_update_beside_it_is_no_lost_race() {
+async fn unrelated_update_is_not_a_conflict() {
     let winner = file("updates/batchsize.pb");
     let config = Config::decode(file("updates/batchsize.result.pb")).unwrap();
     let update = longer_timeout();
@@ -235,7 +235,7 @@ async fn another_update_beside_it_is_no_lost_race() {
 }
 
 #[tokio::test]
-async fn waiting_ends() {
+async fn waiting_times_out() {
     let error = wait(vec![], &larger_batch(), Duration::from_millis(50))
         .await
         .unwrap_err();

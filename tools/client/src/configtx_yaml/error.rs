@@ -8,7 +8,7 @@ use configtx::genesis::GenesisError;
 use super::setting::Fault;
 use crate::yaml::YamlError;
 
-/// Why a configtx.yaml cannot be used.
+/// Error reading or using a configtx.yaml.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigtxError {
     /// The file was not found.
@@ -37,7 +37,7 @@ pub enum ConfigtxError {
         path: String,
         /// The environment variable with the value.
         variable: Option<String>,
-        /// What is wrong.
+        /// Description of the problem.
         what: String,
     },
     /// There is no profile of this name.

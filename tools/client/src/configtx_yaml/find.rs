@@ -14,8 +14,7 @@ pub enum Source<'a> {
     File(&'a Path),
     /// In this folder, and nowhere else.
     Folder(&'a Path),
-    /// In the folder that `FABRIC_CFG_PATH` names, if it is set; else in the folder of the process; else in
-    /// `/etc/hyperledger/fabric`.
+    /// In the folder named by `FABRIC_CFG_PATH`, if set; then in the working folder; then in `/etc/hyperledger/fabric`.
     Anywhere {
         /// The value of `FABRIC_CFG_PATH`.
         fabric_cfg_path: Option<&'a Path>,
@@ -35,7 +34,7 @@ pub fn find(source: Source<'_>) -> Result<PathBuf, ConfigtxError> {
     let files = folders
         .iter()
         .flat_map(|folder| NAMES.map(|name| folder.join(name)));
-    // A folder counts, and cannot be read: Docker makes one where a mounted file is missing.
+    // A folder also matches, and then fails to read: Docker creates one when a mounted file is missing.
     let mut present = files.filter(|file| file.exists());
     present.next().ok_or_else(|| ConfigtxError::NotFound {
         searched: folders.iter().map(|folder| folder.to_path_buf()).collect(),

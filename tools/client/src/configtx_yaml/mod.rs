@@ -58,7 +58,7 @@ pub struct ConfigtxFile {
 /// An organisation as in a channel's config.
 #[derive(Clone, Debug)]
 pub struct DescribedOrganization {
-    /// Its group.
+    /// The organisation's config group.
     pub group: ConfigGroup,
     /// Whether it runs orderers or uses channels.
     pub kind: Organisation,

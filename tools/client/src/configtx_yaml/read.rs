@@ -1,4 +1,4 @@
-//! Values of the file as Rust types: each type knows which forms stand for it.
+//! Converts values of the file to Rust types. Each type defines the forms that it accepts.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +7,34 @@ use configtx::duration::GoDuration;
 
 use super::setting::{Fault, Setting, ValuePosition};
 
-/// What the value of a key can be. A key that is missing or null is the type's default, and never read.
+/// A type that a value can be parsed into. A missing or null key yields the type's default without calling `read`.
 pub(super) trait Read: Default {
     fn read(setting: &Setting<'_>) -> Result<Self, Fault>;
 }
 
-/// A text and where it stands.
+/// A string and its position.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Text {
     pub(super) text: String,
     pub(super) at: ValuePosition,
 }
 
-/// A map whose keys are names, of any spelling.
+/// A map with arbitrary names as keys.
 pub(super) type Names<T> = BTreeMap<String, T>;
 
-/// A section that earlier versions had: whatever stands in it is passed over, and where it stands is remembered.
+/// A section from earlier versions. Its content is ignored and only its position is recorded.
 pub(super) type ObsoleteSection = Option<Ignored>;
 
-/// Something that is not looked at.
+/// An ignored value.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ignored {
     pub(super) at: ValuePosition,
 }
 
-/// Keys of type [`ObsoleteSection`]: nobody is advised to use them.
+/// Keys of type [`ObsoleteSection`], which are never suggested.
 const GONE: [&str; 1] = ["Kafka"];
 
-/// Shorter batch timeouts than this, written as a plain number, are meant as seconds.
+/// A unitless batch timeout below this value was almost certainly meant as seconds.
 const NANOSECONDS_MIN: i128 = 1_000_000;
 
 impl Read for Ignored {
@@ -47,11 +47,11 @@ impl Read for Ignored {
 impl Read for Text {
     fn read(setting: &Setting<'_>) -> Result<Self, Fault> {
         let text = match (setting.scalar(), setting.entries()) {
-            // Only an element of a list comes here as a null.
+            // Only list elements can be null here.
             (Some(_), _) if setting.is_null() => String::new(),
             (Some(scalar), _) => scalar.text(),
             (None, Some(entries)) => content_of_file(setting, entries)?,
-            (None, None) => return Err(setting.expected("a text")),
+            (None, None) => return Err(setting.expected("a string")),
         };
         Ok(Self {
             text,
@@ -60,13 +60,13 @@ impl Read for Text {
     }
 }
 
-/// `{File: path}`: the path is one for this process, and not relative to the file it stands in.
+/// Reads `{File: path}`. The path is relative to the working folder, not to the containing file.
 fn content_of_file(setting: &Setting<'_>, entries: Vec<(&str, Setting<'_>)>) -> Result<String, Fault> {
     let named = entries
         .into_iter()
         .find(|(key, _)| matches!(*key, "File" | "file"));
     let Some((_, path)) = named else {
-        return Err(setting.expected("a text, or a map with File"));
+        return Err(setting.expected("a string, or a map with File"));
     };
     let Some(scalar) = path.scalar().filter(|_| !path.is_null()) else {
         return Err(path.expected("the path of a file"));
@@ -103,7 +103,7 @@ impl Read for u32 {
     fn read(setting: &Setting<'_>) -> Result<Self, Fault> {
         let value = setting.scalar().and_then(|scalar| scalar.size());
         value.and_then(|value| Self::try_from(value).ok()).ok_or_else(|| {
-            setting.expected("a number from 0 to 4294967295, also with a unit such as 512 KB or 2 MB")
+            setting.expected("a number from 0 to 4294967295, optionally with a unit such as 512 KB or 2 MB")
         })
     }
 }
@@ -122,7 +122,7 @@ impl Read for i32 {
         let value = setting.scalar().and_then(|scalar| scalar.whole());
         value
             .and_then(|value| Self::try_from(value).ok())
-            .ok_or_else(|| setting.expected("a whole number of 32 bits"))
+            .ok_or_else(|| setting.expected("a 32-bit integer"))
     }
 }
 
@@ -149,7 +149,7 @@ impl<T: Read> Read for Names<T> {
     }
 }
 
-/// A list of texts may also be a single text, or `[a, b]` as text.
+/// A list of strings may also be a single string, or the string `[a, b]`.
 impl Read for Vec<Text> {
     fn read(setting: &Setting<'_>) -> Result<Self, Fault> {
         if let Some(elements) = setting.elements() {
@@ -171,10 +171,10 @@ impl Read for Vec<Text> {
     }
 }
 
-/// A type whose lists are lists of sections: an element cannot be null.
+/// A section type. Elements of a list of sections cannot be null.
 pub(super) trait Section: Read {}
 
-/// The keys of a single section without a dash are a list of one.
+/// A single section without a dash is treated as a one-element list.
 impl<T: Section> Read for Vec<T> {
     fn read(setting: &Setting<'_>) -> Result<Self, Fault> {
         match (setting.elements(), setting.entries()) {
@@ -186,7 +186,7 @@ impl<T: Section> Read for Vec<T> {
     }
 }
 
-/// Sorts the entries of `setting` by the keys it may have, which match in any letter case. Nulls are left out.
+/// Maps the entries of `setting` to the allowed `keys`, matching case-insensitively. Null values are omitted.
 pub(super) fn known_keys<'a>(
     setting: &Setting<'a>,
     keys: &[&'static str],
@@ -226,14 +226,14 @@ fn offered(keys: &[&'static str]) -> Vec<&'static str> {
 
 /// A section of the file: a table of `field: type = "Key"`.
 ///
-/// Makes a struct with these fields, a field `at` that says where the section stands, and its [`Read`]: keys match
-/// in any letter case, a missing or null key leaves the type's default, an unknown one is an error.
+/// Generates a struct with these fields, a field `at` with the section's position, and its [`Read`] implementation.
+/// Keys match case-insensitively, a missing or null key leaves the type's default, and an unknown key is an error.
 macro_rules! section {
     ($(#[$about:meta])* $name:ident { $($(#[$field_about:meta])* $field:ident: $kind:ty = $key:literal,)* }) => {
         $(#[$about])*
         #[derive(Clone, Debug, Default)]
         pub(super) struct $name {
-            #[allow(dead_code, reason = "not every section has something to be said about as a whole")]
+            #[allow(dead_code, reason = "not every section reports errors at its own position")]
             pub(super) at: $crate::configtx_yaml::setting::ValuePosition,
             $($(#[$field_about])* pub(super) $field: $kind,)*
         }

@@ -1,7 +1,8 @@
 //! Converts scalars to numbers, bools, durations and strings.
 //!
-//! Like Fabric's tool in two steps: a plain scalar first gets the type that it looks like, which quoted ones and
-//! environment variables do not, and is then converted to the type of the key (`docs/spec/tools.md` §2.2).
+//! Like Fabric's tool, this works in two steps: the type of a plain scalar is inferred first (quoted scalars and
+//! environment variables are always strings), and the value is then converted to the key's type (`docs/spec/tools.md`
+//! §2.2).
 
 use configtx::duration::GoDuration;
 
@@ -13,7 +14,7 @@ pub(super) struct Scalar<'a> {
     pub(super) quoted: bool,
 }
 
-/// The type that a scalar looks like.
+/// The inferred type of a scalar.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum InferredScalar {
     Bool(bool),
@@ -44,7 +45,7 @@ impl Scalar<'_> {
         )
     }
 
-    /// As an integer: fractions are cut off, true is 1, an empty string is 0.
+    /// Converts to an integer: fractions are truncated, true is 1, and an empty string is 0.
     pub(super) fn whole(&self) -> Option<i128> {
         match self.look() {
             InferredScalar::Bool(value) => Some(value.into()),
@@ -141,7 +142,7 @@ fn is_decimal_float(text: &str) -> bool {
 
 #[expect(
     clippy::cast_possible_truncation,
-    reason = "cutting off is the rule, and the range was checked"
+    reason = "truncation is intended, and the range was checked"
 )]
 fn cut_off(value: f64) -> Option<i128> {
     const BEYOND_64_BITS: f64 = 18_446_744_073_709_551_616.0;
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers_in_every_form() {
+    fn integers_parse_in_every_notation() {
         let cases = [
             ("500", 500),
             ("0x20", 32),
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_numbers() {
+    fn non_numeric_strings_are_rejected() {
         for text in [
             "seven",
             "yes",
@@ -265,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn bools_in_the_usual_spellings_and_as_numbers() {
+    fn bools_parse_from_words_and_numbers() {
         for text in ["true", "True", "TRUE", "1", "t", "T", "0.5", "-3"] {
             assert_eq!(plain(text).bool(), Some(true), "{text}");
         }
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_texts_of_go_or_nanoseconds() {
+    fn durations_parse_from_go_syntax_or_nanoseconds() {
         assert_eq!(plain("1m30s").duration(), "90s".parse().ok());
         assert_eq!(plain("2500000000").duration(), "2.5s".parse().ok());
         assert_eq!(plain("-1s").duration(), "-1s".parse().ok());
@@ -292,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_numbers_become_texts_in_their_usual_form() {
+    fn plain_numbers_are_normalised_as_strings() {
         for (text, value) in [
             ("0x10", "16"),
             ("1.10", "1.1"),
@@ -308,7 +309,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_makes_any_of_them_panic(text in "[-+.0-9_xobkmgeE ]{0,12}|\\PC{0,6}", quoted: bool) {
+        fn arbitrary_scalars_never_panic(text in "[-+.0-9_xobkmgeE ]{0,12}|\\PC{0,6}", quoted: bool) {
             let scalar = Scalar { text: &text, quoted };
             let _ = (scalar.whole(), scalar.size(), scalar.bool(), scalar.duration(), scalar.text());
         }

@@ -35,10 +35,10 @@ section! {
 section! {
     /// Group `Orderer`.
     Orderer {
-        /// `solo`, `etcdraft` or `BFT`; `solo`
+        /// `solo` (default), `etcdraft` or `BFT`.
         kind: Text = "OrdererType",
         addresses: Vec<Text> = "Addresses",
-        /// 2s
+        /// Default: 2s.
         batch_timeout: GoDuration = "BatchTimeout",
         batch_size: BatchSize = "BatchSize",
         max_channels: u64 = "MaxChannels",
@@ -55,11 +55,11 @@ section! {
 section! {
     /// Limits of a block.
     BatchSize {
-        /// 500
+        /// Default: 500.
         max_message_count: u32 = "MaxMessageCount",
-        /// 10 MB
+        /// Default: 10 MB.
         absolute_max_bytes: u32 = "AbsoluteMaxBytes",
-        /// 2 MB
+        /// Default: 2 MB.
         preferred_max_bytes: u32 = "PreferredMaxBytes",
     }
 }
@@ -87,15 +87,15 @@ section! {
 section! {
     /// Options of a raft channel, each with its own default.
     RaftOptions {
-        /// 500ms
+        /// Default: 500ms.
         tick_interval: Text = "TickInterval",
-        /// 10
+        /// Default: 10.
         election_tick: u32 = "ElectionTick",
-        /// 1
+        /// Default: 1.
         heartbeat_tick: u32 = "HeartbeatTick",
-        /// 5
+        /// Default: 5.
         max_inflight_blocks: u32 = "MaxInflightBlocks",
-        /// 16 MB
+        /// Default: 16 MB.
         snapshot_interval_size: u32 = "SnapshotIntervalSize",
     }
 }
@@ -158,12 +158,12 @@ section! {
         id: Text = "ID",
         /// Path of an MSP folder.
         msp_dir: Text = "MSPDir",
-        /// `bccsp` or `idemix`; `bccsp`
+        /// `bccsp` (default) or `idemix`.
         msp_type: Text = "MSPType",
         policies: Names<Policy> = "Policies",
         orderer_endpoints: Vec<Text> = "OrdererEndpoints",
         anchor_peers: Vec<AnchorPeer> = "AnchorPeers",
-        /// Without effect.
+        /// Ignored.
         admin_principal: Text = "AdminPrincipal",
         skip_as_foreign: bool = "SkipAsForeign",
     }

@@ -18,7 +18,7 @@ fn read(text: &str, set: Set<'_>) -> Result<ConfigtxFile, ConfigtxError> {
 
 fn refused(text: &str, set: Set<'_>) -> String {
     match read(text, set) {
-        Ok(file) => panic!("{text:?} was taken: {file:?}"),
+        Ok(file) => panic!("{text:?} was accepted: {file:?}"),
         Err(error) => error.to_string(),
     }
 }
@@ -51,7 +51,7 @@ fn profile(text: &str, set: Set<'_>) -> Profile {
 }
 
 #[test]
-fn what_is_missing_or_null_takes_its_default() {
+fn missing_or_null_keys_use_defaults() {
     for nothing in [
         "MaxChannels: 0",
         "BatchTimeout:",
@@ -70,7 +70,7 @@ fn what_is_missing_or_null_takes_its_default() {
 }
 
 #[test]
-fn section_keys_match_in_any_letter_case_and_names_exactly() {
+fn keys_are_case_insensitive_but_names_are_not() {
     let orderer = profile(
         &solo("batchSIZE: {maxmessagecount: 8}\n      CAPABILITIES: {v2_0: true}"),
         &[],
@@ -104,7 +104,7 @@ fn the_whole_file_is_checked() {
 }
 
 #[test]
-fn values_of_another_type_are_refused_with_what_was_expected() {
+fn wrong_type_error_names_expected_type() {
     let cases = [
         (
             "BatchTimeout: 2 fortnights",
@@ -126,9 +126,12 @@ fn values_of_another_type_are_refused_with_what_was_expected() {
         ),
         (
             "SmartBFT: {LeaderRotation: ROTATION_ON}",
-            "LeaderRotation: should be a whole number of 32 bits",
+            "LeaderRotation: should be a 32-bit integer",
         ),
-        ("OrdererType: [solo]", "OrdererType: should be a text, not a list"),
+        (
+            "OrdererType: [solo]",
+            "OrdererType: should be a string, not a list",
+        ),
         ("Policies: {}", "duplicate key"),
     ];
     for (line, text) in cases {
@@ -142,7 +145,7 @@ fn values_of_another_type_are_refused_with_what_was_expected() {
 }
 
 #[test]
-fn the_environment_replaces_keys_that_stand_in_the_file() {
+fn environment_overrides_keys_present_in_file() {
     let text = solo(
         "BatchTimeout: 3s\n      BatchSize: {MaxMessageCount: }\n      Addresses:\n      Capabilities: {V1.1: false}",
     );
@@ -179,7 +182,7 @@ fn other_variables_change_nothing() {
 }
 
 #[test]
-fn a_merged_key_takes_its_variable_where_it_was_merged_to() {
+fn merged_key_uses_variable_of_merge_target() {
     let text = "Orderer: &O {MaxChannels: 3}\nProfiles: {P: {Orderer: {<<: *O}}}\n";
     let set: Set<'_> = &[("CONFIGTX_PROFILES_P_ORDERER_MAXCHANNELS", "9")];
     let root = read(text, set).unwrap().root;
@@ -188,7 +191,7 @@ fn a_merged_key_takes_its_variable_where_it_was_merged_to() {
 }
 
 #[test]
-fn a_bad_value_of_the_environment_names_its_variable() {
+fn invalid_environment_value_names_its_variable() {
     let set: Set<'_> = &[("CONFIGTX_PROFILES_P_ORDERER_BATCHTIMEOUT", "soon")];
     assert_eq!(
         refused(&solo("BatchTimeout: 2s"), set),
@@ -200,7 +203,7 @@ fn a_bad_value_of_the_environment_names_its_variable() {
 }
 
 #[test]
-fn lists_of_texts_may_be_one_text() {
+fn string_list_may_be_single_string() {
     for (written, addresses) in [
         ("[a:1, b:2]", &["a:1", "b:2"][..]),
         ("a:1", &["a:1"]),
@@ -214,7 +217,7 @@ fn lists_of_texts_may_be_one_text() {
 }
 
 #[test]
-fn a_text_may_be_the_content_of_a_file() {
+fn string_may_be_read_from_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("type");
     std::fs::write(&file, "solo").unwrap();
@@ -235,7 +238,7 @@ fn a_text_may_be_the_content_of_a_file() {
 }
 
 #[test]
-fn explicit_keys_win_over_merged_ones_and_maps_are_taken_whole() {
+fn explicit_keys_override_merged_maps_entirely() {
     let text = "Orderer: &O {BatchTimeout: 3s, MaxChannels: 3, BatchSize: {MaxMessageCount: 30, PreferredMaxBytes: 9}}\n\
                 Profiles:\n  P:\n    Orderer:\n      BatchTimeout: 4s\n      <<: [{MaxChannels: 5}, *O]\n      \
                 BatchSize: {MaxMessageCount: 6}\n  Q: {Orderer: {<<: *O, MaxChannels: }}\n";
@@ -255,7 +258,7 @@ fn explicit_keys_win_over_merged_ones_and_maps_are_taken_whole() {
 }
 
 #[test]
-fn capabilities_that_are_all_off_are_an_empty_set_and_none_at_all_no_set() {
+fn disabled_capabilities_differ_from_absent_capabilities() {
     let of = |written: &str| {
         profile(&solo(&format!("Capabilities: {written}")), &[])
             .orderer
@@ -296,7 +299,7 @@ fn a_single_section_needs_no_dash() {
 }
 
 #[test]
-fn a_section_for_kafka_is_passed_over_with_a_warning() {
+fn kafka_section_is_ignored_with_warning() {
     let text = solo("Kafka: {Brokers: [k:9092], Retry: {Long: 1}}");
     let read = read(&text, &[]).unwrap().profile("P").unwrap();
     assert_eq!(read.profile, profile(&solo(""), &[]));
@@ -320,7 +323,7 @@ fn a_timeout_without_its_unit_is_refused() {
 }
 
 #[test]
-fn a_profile_for_a_creation_transaction_is_told_what_it_lacks() {
+fn profile_without_orderer_section_is_rejected() {
     let text = "Profiles: {P: {Consortium: C, Application: {}}}\n";
     let error = read(text, &[]).unwrap().profile("P").unwrap_err().to_string();
     assert!(
@@ -343,7 +346,7 @@ fn members_and_options_must_fit_the_type() {
         ),
         (
             "OrdererType: etcdraft".to_owned(),
-            "EtcdRaft: etcdraft needs at least one of Consenters",
+            "EtcdRaft: etcdraft needs at least one entry in Consenters",
         ),
         (
             "OrdererType: BFT".to_owned(),
@@ -388,7 +391,7 @@ fn braced(keys: &str) -> String {
 }
 
 #[test]
-fn a_policy_that_cannot_be_read_is_named_with_its_organisation() {
+fn invalid_policy_error_names_its_organisation() {
     let text = "Organizations:\n  - Name: Org1\n    ID: M\n    MSPDir: none\n    Policies:\n      \
                 Admins: {Type: Signature, Rule: OR('M.boss')}\n";
     let error = read(text, &[])
@@ -418,14 +421,14 @@ fn a_policy_that_cannot_be_read_is_named_with_its_organisation() {
 }
 
 #[test]
-fn an_organisation_that_others_describe_is_an_empty_group_and_no_member() {
+fn foreign_organisation_is_empty_and_cannot_be_member() {
     let text = "Organizations: [&O {Name: Org1, SkipAsForeign: true}]\n\
                 Profiles: {P: {Orderer: {Organizations: [*O]}}}\n";
     let file = read(text, &[]).unwrap();
     assert_eq!(file.organization("Org1").unwrap().group, foreign_group());
     let error = file.profile("P").unwrap_err().to_string();
     assert!(
-        error.contains("SkipAsForeign: organisation Org1 is described by others"),
+        error.contains("SkipAsForeign: organisation Org1 is marked as foreign"),
         "{error}"
     );
     let error = file.organization("Org2").unwrap_err().to_string();
@@ -478,7 +481,7 @@ fn a_top_level_orderer_must_be_complete_when_an_organisation_is_printed() {
 }
 
 #[test]
-fn the_first_folder_with_a_file_counts() {
+fn first_folder_with_file_is_used() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let second_choice = first.path().join("configtx.yml");
     std::fs::write(&second_choice, "").unwrap();
@@ -499,7 +502,7 @@ fn the_first_folder_with_a_file_counts() {
 }
 
 #[test]
-fn a_folder_in_place_of_the_file_is_found_and_not_passed_over() {
+fn folder_named_like_file_is_not_skipped() {
     let root = tempfile::tempdir().unwrap();
     let in_place = root.path().join("configtx.yaml");
     std::fs::create_dir(&in_place).unwrap();
@@ -508,7 +511,7 @@ fn a_folder_in_place_of_the_file_is_found_and_not_passed_over() {
 }
 
 #[test]
-fn an_alias_bomb_is_an_error_and_not_a_hang() {
+fn alias_bomb_fails_without_hanging() {
     let level = |level: usize| {
         let below = level - 1;
         format!("  P{level}: &p{level} {{Application: *p{below}, Orderer: *p{below}}}\n")
@@ -523,7 +526,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_text_makes_reading_panic(
+    fn arbitrary_input_never_panics(
         text in r"(Profiles|Orderer|Organizations|P|BatchSize|Addresses|EtcdRaft|Consenters|Policies|: |:\n  |\n- |\[|\]|\{|\}|, |&a |\*a|<<|~|5 MB|2s|[a-z]|\PC){0,40}",
     ) {
         if let Ok(file) = read(&text, &[]) {

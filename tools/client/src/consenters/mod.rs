@@ -23,7 +23,7 @@ pub use settings::{NEW_VIEW_ADVICE, oversized_new_view};
 
 use crate::tls::{holds_for, names};
 
-/// Why a config update would harm the channel.
+/// The reason that a config update would harm the channel.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpdateError {
@@ -34,7 +34,7 @@ pub enum UpdateError {
     #[error(transparent)]
     Host(#[from] WrongHost),
     /// The policy for block signatures does not name the consenters.
-    #[error("policy {BLOCK_VALIDATION_PATH} is not the one that follows from the BFT consenters")]
+    #[error("policy {BLOCK_VALIDATION_PATH} does not match the BFT consenters")]
     BlockValidation,
     /// An entry does not have the keys of the node at its address.
     #[error(transparent)]
@@ -50,7 +50,7 @@ pub enum UpdateError {
     Signer {
         /// Address of the node.
         address: String,
-        /// Why its enrolment certificate is invalid.
+        /// The reason that the node's enrolment certificate is invalid.
         problem: Box<consenters::Problem>,
     },
 }

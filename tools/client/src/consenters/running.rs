@@ -43,7 +43,7 @@ pub struct RunningNodes(pub(super) Vec<RunningNode>);
 /// A node that could be reached.
 #[derive(Clone, Debug, Default)]
 pub struct RunningNode {
-    /// At least one.
+    /// Never empty.
     pub(super) addresses: Vec<String>,
     /// The addresses that were given with its admin listener, but did not respond when dialled.
     pub(super) unreachable: Vec<String>,
@@ -75,7 +75,7 @@ pub struct Mismatch {
 fn describe(certificate: &str, owner: Option<&str>) -> String {
     match owner {
         Some(owner) => format!("the {certificate} certificate of the node at {owner}"),
-        None => format!("another {certificate} key than the node"),
+        None => format!("a different {certificate} key than the node"),
     }
 }
 
@@ -362,7 +362,8 @@ async fn ask(node: &NodeAccess) -> Option<RunningNode> {
     Some(RunningNode::from_keys(&node.name, keys))
 }
 
-/// The address with the certificate (PEM) that its listener presents, if `authorities` vouch for it.
+/// Returns the address with the certificate (PEM) that its listener presents, if that certificate is valid under
+/// `authorities`.
 async fn presented(address: &str, tls: &ClientTls, authorities: &[Vec<u8>]) -> Option<(String, Bytes)> {
     let shown = dial(&address.parse().ok()?, tls, authorities).await.ok()?;
     shown.verdict.ok()?;

@@ -43,7 +43,7 @@ pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
         warnings.extend(oversized_new_view(new).map(|what| format!("{what}; {NEW_VIEW_ADVICE}")));
     }
     if is_unprotected(new) && !is_unprotected(old) {
-        warnings.push("BFT with fewer than four consenters tolerates no faulty one".to_owned());
+        warnings.push("BFT with fewer than four consenters tolerates no faulty node".to_owned());
     }
     let (before, after) = (tolerated_faults(old), tolerated_faults(new));
     if after < before {

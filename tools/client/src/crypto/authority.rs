@@ -12,14 +12,13 @@ use super::certificate::{
 use super::key::{KeyType, PrivateKey};
 use super::{CryptoError, SubjectSpec, der};
 
-const NO_CERTIFICATE: &str =
-    "it holds no certificate in PEM form; openssl x509 -inform DER -in OLD -out NEW converts one in DER form";
+const NO_CERTIFICATE: &str = "the file contains no PEM certificate; convert a DER certificate with openssl x509 -inform DER -in OLD -out NEW";
 
-/// TLS always uses P-256, whatever signs messages: clients based on `BoringSSL`, such as gRPC for Python, do not
-/// accept Ed25519 certificates.
+/// TLS always uses P-256, regardless of the signing key type: clients based on `BoringSSL`, such as gRPC for Python, do
+/// not accept Ed25519 certificates.
 pub(super) const TLS_KEY: KeyType = KeyType::P256;
 
-/// PEM.
+/// A key and its certificate, in PEM.
 pub(super) struct KeyAndCertificate {
     pub(super) key: String,
     pub(super) certificate: String,
@@ -28,21 +27,21 @@ pub(super) struct KeyAndCertificate {
 pub(super) struct Authority {
     /// The common part of the subjects it certifies.
     subject: SubjectSpec,
-    /// Its own subject, DER.
+    /// The CA's own subject, in DER.
     name: Vec<u8>,
     key: PrivateKey,
     /// Subject key identifier.
     identifier: Vec<u8>,
-    /// Its certificate, PEM.
+    /// The CA's certificate, in PEM.
     certificate: String,
-    /// Of certificates that it issues.
+    /// Validity period of issued certificates.
     validity: Validity,
-    /// End of its own certificate.
+    /// Expiry time of the CA's own certificate.
     pub(super) expires_at: SystemTime,
 }
 
 impl Authority {
-    /// Creates the key and the self-signed certificate `common_name` for an authority of `domain`.
+    /// Creates the key and the self-signed certificate `common_name` for a CA of `domain`.
     pub(super) fn create(
         common_name: &str,
         domain: &str,
@@ -75,7 +74,7 @@ impl Authority {
         })
     }
 
-    /// Reads the authority in `folder`: the first file that ends in `.pem`, and its key in a file that ends in `_sk`.
+    /// Reads the CA in `folder`: the first file ending in `.pem`, and its key from a file ending in `_sk`.
     ///
     /// Its name and identifier come from the certificate; `subject` is for certificates that it issues.
     pub(super) fn open(folder: &Path, subject: &SubjectSpec, now: SystemTime) -> Result<Self, CryptoError> {
@@ -93,7 +92,7 @@ impl Authority {
             if parsed.public_key().raw != key.public_key_info()? {
                 return Err(unfit(
                     &certificate_path,
-                    "not the certificate of the key beside it",
+                    "the certificate does not match the key in the same folder",
                 ));
             }
             Ok(key)
@@ -106,7 +105,7 @@ impl Authority {
         let identifier = subject_key_identifier(&parsed).ok_or_else(|| {
             unfit(
                 &certificate_path,
-                "not the certificate of an authority: it has no subject key identifier",
+                "not a CA certificate: it has no subject key identifier",
             )
         })?;
         Ok(Self {
@@ -269,7 +268,7 @@ fn read(path: &Path) -> Result<String, CryptoError> {
 fn private_key(text: &str) -> Result<PrivateKey, &'static str> {
     let blocks = pem::parse_many(text).unwrap_or_default();
     let mut keys = blocks.iter().filter(|block| block.tag().ends_with("PRIVATE KEY"));
-    let key = keys.next().ok_or("it holds no private key in PEM form")?;
+    let key = keys.next().ok_or("the file contains no PEM private key")?;
     if key.tag().starts_with("ENCRYPTED") || key.headers().get("Proc-Type").is_some() {
         return Err(
             "the key is encrypted; write it without a pass phrase: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW",

@@ -12,7 +12,7 @@ use super::key::PrivateKey;
 use super::{CryptoError, der};
 
 const MINUTE: Duration = Duration::from_mins(1);
-/// Certificates are valid from earlier on, for machines whose clock is slow.
+/// Certificates are backdated by this much to tolerate slow clocks.
 const BACKDATED: Duration = Duration::from_mins(5);
 const LIFETIME: Duration = Duration::from_hours(3650 * 24);
 

@@ -1,4 +1,4 @@
-//! The forms of DER that certificates need. Each function returns one whole element.
+//! The DER encodings needed for certificates. Each function returns one complete element.
 
 use protos::der::{BIT_STRING, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE, encode};
 pub(super) use protos::der::{encode_text as text, encode_unsigned as unsigned};
@@ -12,7 +12,7 @@ pub(super) fn sequence(parts: &[Vec<u8>]) -> Vec<u8> {
     element(SEQUENCE, &parts.concat())
 }
 
-/// A SET OF: DER wants its members in the order of their encodings.
+/// Encodes a SET OF. DER requires its members to be sorted by their encodings.
 pub(super) fn set_of(mut parts: Vec<Vec<u8>>) -> Vec<u8> {
     parts.sort();
     element(0x31, &parts.concat())

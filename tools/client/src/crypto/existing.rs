@@ -1,4 +1,4 @@
-//! What an existing organisation demands of its members, so that new ones fit: roles, authorities, names.
+//! The conventions of an existing organisation that new members must follow: roles, CAs and names.
 
 use std::fs;
 use std::io;
@@ -20,10 +20,10 @@ const SHARED: [&str; 5] = [
     "tlsintermediatecerts",
     "config.yaml",
 ];
-/// Names of each machine for itself. A node whose certificate lacks them cannot be reached from its own machine by them.
+/// Loopback names. A node whose certificate lacks them cannot be reached under them from its own machine.
 pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// The rules of an organisation that is there already.
+/// The conventions of an existing organisation.
 pub(super) struct ExistingOrg {
     /// Organizational units of its roles; none if certificates state no roles.
     roles: Option<FabricNodeOUs>,
@@ -32,7 +32,7 @@ pub(super) struct ExistingOrg {
 }
 
 impl ExistingOrg {
-    /// Reads the folder `msp` of the organisation; none if it has no authorities.
+    /// Reads the organisation's `msp` folder. Returns `None` if it has no CAs.
     pub(super) fn read(paths: &OrgPaths) -> Result<Option<Self>, CryptoError> {
         let msp = paths.msp();
         if !msp.join(SHARED[0]).is_dir() {
@@ -54,7 +54,7 @@ impl ExistingOrg {
         }))
     }
 
-    /// `org` with the rules of the organisation in place of its own.
+    /// Returns `org` adapted to the conventions of the existing organisation.
     pub(super) fn applied_to(&self, org: &OrgSpec, paths: &OrgPaths) -> OrgSpec {
         let mut org = org.clone();
         org.node_ous = self.roles.is_some();

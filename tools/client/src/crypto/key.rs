@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn high_s_is_seen() {
+    fn high_s_is_detected() {
         let signature = |s: &[u8]| der::sequence(&[der::unsigned(&[1; 32]), der::unsigned(s)]);
         assert!(has_low_s(&signature(&HALF_ORDER)));
         let mut above = HALF_ORDER;

@@ -22,13 +22,13 @@ pub struct ManifestOrg {
     pub kind: OrgKind,
     /// MSP id, and name in a channel's config.
     pub msp_id: String,
-    /// Its domain.
+    /// The organisation's domain.
     pub domain: String,
     /// Common names of its nodes.
     pub nodes: Vec<String>,
 }
 
-/// Why the manifest cannot be read or written.
+/// Error reading or writing the manifest.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
     /// The file cannot be read or written.
@@ -36,7 +36,7 @@ pub enum ManifestError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// The file is not valid.

@@ -1,4 +1,4 @@
-//! Creates identities: organisations with their authorities, nodes and users, in cryptogen's folder layout.
+//! Creates identities: organisations with their CAs, nodes and users, in cryptogen's folder layout.
 //!
 //! ```text
 //! config ──> OrgSpec ──> organisation ──> authority ──> certificate, key     (in memory)
@@ -35,11 +35,11 @@ pub use paths::OrgPaths;
 pub use renewal::{RenewalError, RenewedCertificate, renew, renew_with_new_key};
 pub use tree::{Access, FileTree};
 
-/// Why identities cannot be created.
+/// Error creating identities.
 #[derive(Debug, thiserror::Error)]
 pub enum CryptoError {
     /// The crypto library cannot create a key or a signature.
-    #[error("cannot create a key or a signature with it")]
+    #[error("cannot generate a key or a signature")]
     Key,
     /// The clock is outside the range of certificates.
     #[error("the clock is too far from the present to date a certificate")]
@@ -50,10 +50,10 @@ pub enum CryptoError {
         /// The name.
         name: String,
     },
-    /// A file or folder exists already, and stays unchanged.
-    #[error("{} exists already and is not replaced; choose another folder or move it away", path.display())]
+    /// A file or folder already exists; it is left unchanged.
+    #[error("{} already exists and is not replaced; choose another folder or move it away", path.display())]
     Exists {
-        /// Its path.
+        /// The existing path.
         path: PathBuf,
     },
     /// Two organisations have the same domain, and would share a folder.
@@ -67,31 +67,31 @@ pub enum CryptoError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// An existing authority has no key or certificate.
-    #[error("{} holds no file whose name ends in {ending}", folder.display())]
+    /// An existing CA has no key or certificate.
+    #[error("{} contains no file whose name ends in {ending}", folder.display())]
     NoFile {
-        /// Folder of the authority.
+        /// Folder of the CA.
         folder: PathBuf,
         /// The missing file's ending: `_sk` or `.pem`.
         ending: String,
     },
-    /// An existing authority cannot be used.
+    /// An existing CA cannot be used.
     #[error("{}: {reason}", path.display())]
     Authority {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         reason: &'static str,
     },
     /// A folder or file cannot be written.
     #[error("cannot write {}: {source}", path.display())]
     Write {
-        /// Its path.
+        /// The path being written.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }
@@ -115,9 +115,9 @@ impl CryptoError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OrgKind {
-    /// It runs orderers.
+    /// An organisation that runs orderers.
     Orderer,
-    /// It runs applications, and possibly peers.
+    /// An organisation that runs applications, and possibly peers.
     Peer,
 }
 
@@ -130,9 +130,9 @@ pub struct OrgSpec {
     pub domain: String,
     /// Whether certificates state roles as organizational units. Otherwise the MSP lists the administrators.
     pub node_ous: bool,
-    /// Its authorities, one for signing and one for TLS.
+    /// The signing CA and the TLS CA.
     pub ca: CaSpec,
-    /// Its orderers or peers.
+    /// The orderers or peers.
     pub nodes: Vec<NodeSpec>,
     /// Its users, in addition to the administrator.
     pub users: Vec<UserSpec>,
@@ -140,29 +140,29 @@ pub struct OrgSpec {
     pub admin_key: KeyType,
 }
 
-/// Describes the authorities of an organisation.
+/// Describes the CAs of an organisation.
 #[derive(Clone, Debug)]
 pub struct CaSpec {
-    /// Common name of the signing authority. The TLS authority has the prefix `tls`.
+    /// Common name of the signing CA. The TLS CA's name has the prefix `tls`.
     pub common_name: String,
-    /// Its location.
+    /// The subject attributes.
     pub subject: SubjectSpec,
-    /// Key type of the signing authority.
+    /// Key type of the signing CA.
     pub key: KeyType,
 }
 
 /// The common part of all subjects of an organisation. Empty attributes are left out.
 #[derive(Clone, Debug)]
 pub struct SubjectSpec {
-    /// C.
+    /// Country (C).
     pub country: String,
-    /// ST.
+    /// State or province (ST).
     pub province: String,
-    /// L.
+    /// Locality (L).
     pub locality: String,
     /// An OU in addition to the role.
     pub organizational_unit: String,
-    /// STREET.
+    /// Street address (STREET).
     pub street_address: String,
     /// Postal code.
     pub postal_code: String,
@@ -269,7 +269,7 @@ pub fn make(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<OrgPat
 
 /// Like [`make`], but first renames an existing organisation's folder to `DOMAIN.old` (`.old2` and so on).
 ///
-/// After an error it has its old name again.
+/// On error, the folder is renamed back.
 pub fn make_anew(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<OrgPaths>, CryptoError> {
     make_beside(root, orgs, OverwritePolicy::SetAside, now)
 }
@@ -332,7 +332,7 @@ fn set_aside(folder: &Path, aside: &mut Vec<(PathBuf, PathBuf)>) -> Result<(), C
 /// The result of [`extend`] for an organisation.
 #[derive(Clone, Debug)]
 pub struct ExtendedOrg {
-    /// Its folder.
+    /// The organisation's folder.
     pub paths: OrgPaths,
     /// Whether the whole organisation is new.
     pub is_new: bool,
@@ -346,8 +346,8 @@ pub type Extended = ExtendedOrg;
 
 /// Adds missing organisations below `root`, and missing nodes and users of existing ones.
 ///
-/// The existing authorities issue their certificates, by the rules of the existing organisation: roles and local names.
-/// Existing files stay unchanged (`docs/spec/tools.md` §1.4), and after an error no new ones remain.
+/// The existing CAs issue the certificates, following the organisation's roles and local names. Existing files are
+/// unchanged (`docs/spec/tools.md` §1.4), and no new files remain after an error.
 pub fn extend(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<ExtendedOrg>, CryptoError> {
     check_distinct(orgs)?;
     let (mut tree, mut outcome) = (FileTree::default(), Vec::new());

@@ -27,8 +27,8 @@ pub(super) fn make(org: &OrgSpec, now: SystemTime) -> Result<FileTree, CryptoErr
     Ok(maker.tree)
 }
 
-/// Creates what the organisation lacks below `root`, where its authorities are. Paths are relative to `root`. New members follow
-/// the rules of the organisation as it is there, whatever `org` says of roles.
+/// Creates the missing members of the organisation below `root`, using its existing CAs. Paths are relative to `root`.
+/// New members follow the existing organisation's conventions, regardless of the roles in `org`.
 ///
 /// Existing nodes and users stay unchanged, except that without node OUs a node gets the administrator's certificate
 /// if it has none (`docs/spec/tools.md` §1.4).
@@ -69,9 +69,9 @@ struct OrgGenerator<'a> {
     tls_ca: Authority,
     tls_name: String,
     admin_certificate: String,
-    /// The root folder with a part of the organisation.
+    /// The root folder, if part of the organisation already exists.
     existing: Option<&'a Path>,
-    /// The rules of that organisation.
+    /// The conventions of the existing organisation.
     rules: Option<ExistingOrg>,
     tree: FileTree,
 }
@@ -153,7 +153,7 @@ impl<'a> OrgGenerator<'a> {
         self.trust(&msp, &admins);
     }
 
-    /// The part that all MSP folders share: authorities, roles and administrators.
+    /// Writes the part that all MSP folders share: CAs, roles and administrators.
     fn trust(&mut self, msp: &Path, admins: &[(String, String)]) {
         let tree = &mut self.tree;
         if let Some(rules) = &self.rules {

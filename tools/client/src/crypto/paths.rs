@@ -36,7 +36,7 @@ impl OrgPaths {
         self.root.join("msp")
     }
 
-    /// Certificate of the TLS authority, with its default name.
+    /// Certificate of the TLS CA, with its default name.
     pub fn tls_ca(&self) -> PathBuf {
         self.root
             .join("tlsca")
@@ -61,7 +61,7 @@ impl OrgPaths {
         self.root.join("users").join(common_name)
     }
 
-    /// MSP folder of a node, with `signcerts`, `keystore/priv_sk` and the authorities.
+    /// MSP folder of a node, with `signcerts`, `keystore/priv_sk` and the CA certificates.
     pub fn node_msp(&self, common_name: &str) -> PathBuf {
         self.node(common_name).join("msp")
     }

@@ -24,34 +24,34 @@ pub struct RenewedCertificate {
     pub expires_at: SystemTime,
 }
 
-/// Why a certificate cannot be renewed.
+/// Error renewing a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum RenewalError {
     /// The text is not a certificate.
-    #[error("it holds no certificate in PEM form")]
+    #[error("the file contains no PEM certificate")]
     NotPem,
-    /// The certificate is that of an authority, of which many files and channels have copies.
-    #[error("it is the certificate of an authority")]
+    /// The certificate is a CA certificate, which is copied into many files and channels.
+    #[error("cannot renew a CA certificate")]
     Authority,
-    /// The issuer's key is elsewhere.
-    #[error("no authority in {} has issued it", root.display())]
+    /// The issuer's key is not available.
+    #[error("the certificate was not issued by any CA in {}", root.display())]
     NoAuthority {
         /// The folder with all organisations.
         root: PathBuf,
     },
-    /// A new certificate would end no later.
-    #[error("it is valid as long as its authority, until {end}")]
+    /// A new certificate would not expire later than the old one.
+    #[error("the certificate is already valid as long as its CA, until {end}")]
     AuthorityExpires {
         /// Expiry date in RFC 3339.
         end: String,
     },
-    /// The new certificate cannot be made.
+    /// The new certificate cannot be created.
     #[error(transparent)]
     Crypto(#[from] CryptoError),
 }
 
-/// Renews the first certificate of `pem`, a file's content, by the authority that has issued it. That authority must be in the
-/// folder of an organisation below `root`. The certificate's own key is not needed.
+/// Renews the first certificate in `pem` using its issuing CA, which must be in the folder of an organisation below
+/// `root`. The certificate's own key is not needed.
 pub fn renew(root: &Path, pem: &str, now: SystemTime) -> Result<RenewedCertificate, RenewalError> {
     reissue(root, pem, None, now)
 }
@@ -100,7 +100,7 @@ fn reissue(
     })
 }
 
-/// The authorities below `root` whose keys are there.
+/// Returns the CAs below `root` whose keys are available.
 fn authorities(root: &Path, now: SystemTime) -> impl Iterator<Item = Authority> {
     let families = ["ordererOrganizations", "peerOrganizations"].map(|family| root.join(family));
     let organisations = families.into_iter().flat_map(fs::read_dir).flatten().flatten();

@@ -44,7 +44,7 @@ fn validity_is_whole_minutes_backdated_by_five() {
 }
 
 #[test]
-fn nothing_is_replaced() {
+fn existing_files_are_never_replaced() {
     let root = tempfile::tempdir().unwrap();
     let now = SystemTime::now();
     let made = make(root.path(), &[org("a.test")], now).unwrap();
@@ -57,7 +57,7 @@ fn nothing_is_replaced() {
 }
 
 #[test]
-fn private_keys_are_for_their_owner_only() {
+fn private_keys_are_readable_only_by_owner() {
     use std::os::unix::fs::PermissionsExt as _;
     let root = tempfile::tempdir().unwrap();
     let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("o", &[]);
@@ -75,14 +75,14 @@ fn private_keys_are_for_their_owner_only() {
 }
 
 #[test]
-fn host_names_that_no_certificate_can_carry_are_refused() {
+fn non_ascii_host_name_is_rejected() {
     let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("ö", &[]);
     let error = org.files(SystemTime::now()).unwrap_err();
     assert!(matches!(error, CryptoError::HostName { .. }), "{error}");
 }
 
 #[test]
-fn an_ipv4_address_is_one_in_a_certificate_however_it_is_written() {
+fn mapped_ipv4_address_is_encoded_as_ipv4() {
     let names = ["::ffff:10.0.0.1", "fd00::5", "10.0.0.2"];
     let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("o", &names);
     let tree = org.files(SystemTime::now()).unwrap();
@@ -105,7 +105,7 @@ fn an_ipv4_address_is_one_in_a_certificate_however_it_is_written() {
 }
 
 #[test]
-fn an_organisation_made_anew_leaves_the_old_one_beside_it() {
+fn replaced_organisation_keeps_old_folder() {
     let root = tempfile::tempdir().unwrap();
     let now = SystemTime::now();
     let key = |org: &OrgPaths| std::fs::read(org.root().join("ca/priv_sk")).unwrap();
@@ -118,7 +118,7 @@ fn an_organisation_made_anew_leaves_the_old_one_beside_it() {
 }
 
 #[test]
-fn a_failure_leaves_everything_as_it_was() {
+fn failure_leaves_files_unchanged() {
     let root = tempfile::tempdir().unwrap();
     let now = SystemTime::now();
     make(root.path(), &[org("a.test")], now).unwrap();
@@ -142,7 +142,7 @@ fn a_failure_leaves_everything_as_it_was() {
 }
 
 #[test]
-fn extending_adds_what_is_missing_and_touches_nothing_else() {
+fn extend_adds_only_missing_members() {
     for node_ous in [true, false] {
         let root = tempfile::tempdir().unwrap();
         let now = SystemTime::now();
@@ -175,7 +175,7 @@ fn extending_adds_what_is_missing_and_touches_nothing_else() {
 }
 
 #[test]
-fn an_authority_that_cannot_certify_is_named() {
+fn unusable_ca_is_named_in_error() {
     let root = tempfile::tempdir().unwrap();
     let now = SystemTime::now();
     let ca = make(root.path(), &[org("a.test")], now).unwrap()[0]
@@ -203,7 +203,7 @@ fn an_authority_that_cannot_certify_is_named() {
         (
             refusal(&|| std::fs::write(&key, "junk").unwrap()),
             &key,
-            "no private key",
+            "no PEM private key",
         ),
         (
             refusal(&|| std::fs::write(&key, pem_block("ENCRYPTED PRIVATE KEY", b"x")).unwrap()),
@@ -213,7 +213,7 @@ fn an_authority_that_cannot_certify_is_named() {
         (
             refusal(&|| std::fs::write(&key, other_key).unwrap()),
             &certificate,
-            "not the certificate of the key",
+            "does not match the key",
         ),
         (
             refusal(&|| std::fs::write(&certificate, "junk").unwrap()),
@@ -236,7 +236,7 @@ fn an_authority_that_cannot_certify_is_named() {
 }
 
 #[test]
-fn two_organisations_of_one_domain_are_refused() {
+fn duplicate_domain_is_rejected() {
     let root = tempfile::tempdir().unwrap();
     let twice = [org("a.test"), org("a.test")];
     let error = make(root.path(), &twice, SystemTime::now()).unwrap_err();
@@ -250,7 +250,7 @@ fn certificate_of(org: &OrgPaths, file: &str) -> configtx::identity::Certificate
 }
 
 #[test]
-fn a_new_node_has_the_role_and_the_local_names_of_the_others_whatever_the_file_says() {
+fn new_node_inherits_role_and_local_names() {
     let root = tempfile::tempdir().unwrap();
     let now = SystemTime::now();
     let first = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("o1", &LOCAL_NAMES);
@@ -278,13 +278,12 @@ fn a_new_node_has_the_role_and_the_local_names_of_the_others_whatever_the_file_s
 }
 
 #[test]
-fn a_renewed_certificate_has_the_key_and_the_names_of_the_old_one_and_ends_with_its_authority_at_the_latest()
-{
+fn renewal_keeps_key_and_names_within_ca_validity() {
     let root = tempfile::tempdir().unwrap();
     let now = SystemTime::now();
     let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::Ed25519).with_node("o1", &["127.0.0.1"]);
     let made = make(root.path(), std::slice::from_ref(&org), now).unwrap();
-    // Its certificates expire a year before their authorities.
+    // This node's certificates expire a year before their CAs.
     let earlier = now - Duration::from_hours(365 * 24);
     extend(root.path(), &[org.with_node("o2", &["127.0.0.1"])], earlier).unwrap();
     for file in [

@@ -111,7 +111,7 @@ impl FileTree {
     }
 }
 
-/// Best effort: the error that led here is the one to report.
+/// Removes the new paths on a best-effort basis; the original error is the one to report.
 fn remove(made: &[PathBuf]) {
     for path in made.iter().rev() {
         let _ = if path.is_dir() {

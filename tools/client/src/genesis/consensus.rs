@@ -24,7 +24,7 @@ pub enum ConsensusKind {
     Etcdraft,
     /// Byzantine fault tolerance.
     Bft,
-    /// A type of one's own with this name, whose consenters sign.
+    /// A custom consensus type with this name, whose consenters sign blocks.
     Other(&'static str),
 }
 
@@ -38,7 +38,7 @@ pub enum ConsensusSpec {
     Etcdraft(Vec<ConsenterSpec>),
     /// BFT with these consenters, whose ids are 1, 2 and so on.
     Bft(Vec<BftConsenterSpec>),
-    /// A type of one's own, which the nodes must know.
+    /// A custom consensus type, which the nodes must support.
     Other {
         /// Value of `ConsensusType.type`.
         kind: String,
@@ -52,7 +52,7 @@ pub enum ConsensusSpec {
 /// A consenter of a raft channel.
 #[derive(Clone, Debug)]
 pub struct ConsenterSpec {
-    /// Its address for the other consenters.
+    /// Address at which the other consenters reach this one.
     pub address: Address,
     /// PEM file of its TLS client certificate.
     pub client_tls_certificate: PathBuf,
@@ -63,7 +63,7 @@ pub struct ConsenterSpec {
 /// A consenter of a BFT channel, or of another type whose consenters sign.
 #[derive(Clone, Debug)]
 pub struct BftConsenterSpec {
-    /// Its address and TLS certificates.
+    /// Address and TLS certificates.
     pub consenter: ConsenterSpec,
     /// MSP id of its organisation.
     pub msp_id: String,
@@ -72,7 +72,7 @@ pub struct BftConsenterSpec {
 }
 
 impl ConsensusKind {
-    /// With these members; `solo` has none.
+    /// Returns the spec with these members; `solo` has none.
     pub(super) fn with_members(self, members: Vec<BftConsenterSpec>) -> ConsensusSpec {
         match self {
             Self::Solo => ConsensusSpec::Solo,
@@ -126,12 +126,12 @@ impl ConsensusSpec {
     }
 }
 
-/// Their ids are 1, 2 and so on.
+/// Reads the consenters and assigns the ids 1, 2 and so on.
 fn read_all(members: &[BftConsenterSpec]) -> Result<Vec<Consenter>, GenesisSpecError> {
     (1..).zip(members).map(|(id, member)| member.read(id)).collect()
 }
 
-/// BFT takes no such identities. What is no certificate at all is told by the review.
+/// Rejects Ed25519 identities, which BFT does not accept. Unparsable certificates are reported by the review.
 fn refuse_ed25519(members: &[BftConsenterSpec], consenters: &[Consenter]) -> Result<(), GenesisSpecError> {
     let uses_ed25519 = |consenter: &Consenter| {
         Certificate::from_pem(&consenter.identity).is_ok_and(|certificate| certificate.uses_ed25519())
@@ -147,7 +147,7 @@ fn refuse_ed25519(members: &[BftConsenterSpec], consenters: &[Consenter]) -> Res
 }
 
 impl ConsenterSpec {
-    /// One that shows the same certificate as a client and as a server.
+    /// Creates a consenter that uses the same certificate as client and as server.
     pub fn new(address: Address, certificate: PathBuf) -> Self {
         Self {
             address,
@@ -176,7 +176,7 @@ impl ConsenterSpec {
 }
 
 impl BftConsenterSpec {
-    /// A node of an organisation that `ordain crypto` made.
+    /// Describes a node of an organisation created by `ordain crypto`.
     pub(super) fn of_tree(org: &ManifestOrg, paths: &OrgPaths, node: &str, address: Address) -> Self {
         let enrolled = paths.node_msp(node).join("signcerts");
         Self {
@@ -206,13 +206,14 @@ impl BftConsenterSpec {
     }
 }
 
-/// Options with which a silent leader is replaced within 10 seconds: it is given up after the heartbeat timeout, and if the
-/// next one does not take over, the one behind it does after the view-change timeout.
+/// Returns options that replace an unresponsive leader within 10 seconds: a view change starts after the heartbeat
+/// timeout, and if the next leader does not take over, its successor does after the view-change timeout.
 pub(crate) fn bft_options() -> smartbft::Options {
     smartbft::Options {
         request_batch_max_interval: "20ms".to_owned(),
         request_pool_size: 5000,
-        // Longer than it takes to order a full pool, or else a busy leader would be taken for one that withholds requests.
+        // Must exceed the time to order a full pool; otherwise a busy leader would be suspected of withholding
+        // requests.
         request_complain_timeout: "10s".to_owned(),
         view_change_resend_interval: "1s".to_owned(),
         view_change_timeout: "5s".to_owned(),
@@ -233,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_profile_of_the_page_has_these_options() {
+    fn documented_profile_matches_these_options() {
         let page = include_str!("../../../../docs/operating/genesis.md");
         let (_, section) = page.split_once("SmartBFT: ").unwrap();
         let (section, _) = section.split_once("```").unwrap();
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn two_leaders_in_a_row_that_are_silent_are_replaced_within_ten_seconds() {
+    fn two_silent_leaders_are_replaced_within_ten_seconds() {
         let options = bft_options();
         check_options(&options.encode_to_vec()).unwrap();
         let given_up = [&options.leader_heartbeat_timeout, &options.view_change_timeout];

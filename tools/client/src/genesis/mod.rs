@@ -64,11 +64,11 @@ pub struct GenesisSpec {
 /// An organisation of a channel.
 #[derive(Clone, Debug)]
 pub struct GenesisOrg {
-    /// Its name in the config, usually the MSP id.
+    /// Name in the config, usually the MSP id.
     pub name: String,
-    /// Its MSP id.
+    /// The MSP id.
     pub msp_id: String,
-    /// Its verifying MSP folder.
+    /// The MSP folder used for verification.
     pub msp_folder: PathBuf,
     /// Addresses of its orderers for clients. Orderer organisations need at least one.
     pub endpoints: Vec<Address>,
@@ -87,7 +87,7 @@ pub struct BatchSpec {
     pub timeout: Duration,
 }
 
-/// Why a genesis block cannot be created.
+/// Error creating a genesis block.
 #[derive(Debug, thiserror::Error)]
 pub enum GenesisSpecError {
     /// An organisation's MSP folder is invalid.
@@ -95,7 +95,7 @@ pub enum GenesisSpecError {
     Msp {
         /// MSP id of the organisation.
         msp_id: String,
-        /// What is wrong.
+        /// The error reading the folder.
         source: MspFolderError,
     },
     /// A consenter's certificate cannot be read.
@@ -103,17 +103,17 @@ pub enum GenesisSpecError {
     Consenter {
         /// Address of the consenter.
         address: Address,
-        /// Which file.
+        /// The certificate file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Orderers refuse such a consenter of a BFT channel.
-    #[error("consenter {address} has an Ed25519 certificate, which BFT does not take: {}", path.display())]
+    /// A BFT consenter has an Ed25519 certificate, which orderers reject.
+    #[error("consenter {address} has an Ed25519 certificate, which BFT does not accept: {}", path.display())]
     Ed25519Consenter {
         /// Address of the consenter.
         address: Address,
-        /// Its enrolment certificate.
+        /// Path of the enrolment certificate.
         path: PathBuf,
     },
     /// The description is inconsistent.
@@ -124,7 +124,7 @@ pub enum GenesisSpecError {
     Write {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -141,7 +141,7 @@ impl GenesisSpec {
         Self::of_tree_with(ConsensusKind::Etcdraft, channel, root, tree, address_of)
     }
 
-    /// The same with another consensus type.
+    /// Like [`of_tree`](Self::of_tree), with a different consensus type.
     pub fn of_tree_with<E>(
         consensus: ConsensusKind,
         channel: ChannelId,
@@ -178,7 +178,7 @@ impl GenesisSpec {
         })
     }
 
-    /// Reads all files it names.
+    /// Reads all referenced files and returns the profile.
     pub fn profile(&self) -> Result<ReadProfile, GenesisSpecError> {
         let mut warnings = Vec::new();
         let profile = Profile {
@@ -270,8 +270,8 @@ fn read_org(
     })
 }
 
-/// The group of an organisation as genesis blocks hold it: its MSP, the usual policies, and with
-/// [`Part::Orderer`] its endpoints. `warnings` gets what an operator should know of the MSP folder.
+/// Returns an organisation's group as it appears in genesis blocks: its MSP, the default policies, and with
+/// [`Part::Orderer`] its endpoints. Warnings about the MSP folder are appended to `warnings`.
 pub fn organisation_group(
     part: Part,
     org: &GenesisOrg,
@@ -301,7 +301,7 @@ fn named<const N: usize>(policies: [(&str, Policy); N]) -> Policies {
     policies.map(|(name, policy)| (name.to_owned(), policy)).into()
 }
 
-/// Anybody's readers and writers, most administrators.
+/// Returns the default policies: any reader, any writer, and a majority of the administrators.
 fn standard_policies() -> Policies {
     named([
         ("Readers", implicit(Rule::Any, "Readers")),
@@ -324,7 +324,7 @@ fn orderer_org_policies(msp_id: &str, _: bool) -> Policies {
     ])
 }
 
-/// Without node OUs nobody is a client or a peer, only a member.
+/// Without node OUs there are no client or peer roles, only members.
 fn application_org_policies(msp_id: &str, node_ous: bool) -> Policies {
     let (readers, writers, endorsers): (&[_], &[_], &[_]) = if node_ous {
         (

@@ -1,7 +1,7 @@
-//! What an operator should hear about a block that was asked for and that can be made.
+//! Warnings about a genesis block that can be created but is probably wrong.
 //!
-//! A genesis block is made of whatever was given as long as its format can express it, because scripts rely on
-//! that (`docs/spec/tools.md` §6). Mistakes that only show when a node should join are told here.
+//! A genesis block is created from any input that its format can express, because scripts rely on that
+//! (`docs/spec/tools.md` §6). This module reports mistakes that would otherwise appear only when a node joins.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -23,10 +23,10 @@ use protos::wire::orderer::smartbft;
 use crate::connection::Address;
 use crate::consenters::{NEW_VIEW_ADVICE, check_host, oversized_new_view};
 
-/// Capabilities that peers know.
+/// Capabilities that peers support.
 const APPLICATION_CAPABILITIES: [&str; 6] = ["V1_1", "V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"];
 
-/// Everything that looks wrong with `profile` and the `block` of `channel` that was made of it, a line each.
+/// Returns one warning line for each likely mistake in `profile` and in the `block` created from it for `channel`.
 pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
     let mut review = Review::default();
     if let Err(error) = ChannelId::parse(channel) {
@@ -42,7 +42,7 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
         review.organizations(&parent, organizations, channel_capabilities.msp_level());
     }
     if profile.consortiums.is_some() {
-        let past = "it makes this the block of a system channel, which orderers since v3 do not have";
+        let past = "this section makes it a system channel block, which orderers since v3 do not support";
         review.say("/Channel/Consortiums", past);
     }
     match check_join_block(block) {
@@ -52,7 +52,7 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
             for (policy, msp_id) in config.policies().unknown_msp_ids() {
                 review.say(
                     policy,
-                    format!("it names {msp_id}, and no organisation has this MSP id"),
+                    format!("the policy names {msp_id}, but no organisation has this MSP id"),
                 );
             }
             for unreadable in unreadable::all(&config) {
@@ -180,7 +180,7 @@ impl Review {
                 Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.say(
                     &format!("no orderer can join the channel with this block: {about}"),
                     format!(
-                        "{error}. The certificate of its TLS authority should be in the folder tlscacerts of the \
+                        "{error}. The certificate of its TLS CA should be in the folder tlscacerts of the \
                          organisation's MSP"
                     ),
                 ),
@@ -222,7 +222,7 @@ impl Review {
         if ids.first() == Some(&0) {
             self.say(
                 "consenters",
-                "a consenter without ID, or with ID 0, cannot take part",
+                "a consenter without ID, or with ID 0, cannot participate",
             );
         }
         let twice = ids.windows(2).find(|pair| pair[0] == pair[1]);
@@ -238,11 +238,12 @@ impl Review {
             .collect();
         if !missing.is_empty() {
             let missing = missing.join(", ");
-            let all_or_none = "options given in part are not completed, and no orderer can join without";
+            let all_or_none =
+                "partial options are not completed with defaults, and no orderer can join without";
             self.say("SmartBFT", format!("{all_or_none} {missing}"));
         }
         if !(0..=2).contains(&options.leader_rotation) {
-            self.say("SmartBFT", "LeaderRotation is 0, 1 (off) or 2 (on)");
+            self.say("SmartBFT", "LeaderRotation must be 0, 1 (off) or 2 (on)");
         }
     }
 
@@ -282,7 +283,7 @@ impl Review {
         let is_ip = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         if !is_ip && host.contains([':', '/']) {
             let what = format!(
-                "nobody can reach {host:?}; write the name or IP address alone, without scheme and port"
+                "{host:?} is not a valid host; write only the name or IP address, without scheme and port"
             );
             self.say(about, what);
         }
@@ -295,7 +296,7 @@ impl Review {
     }
 }
 
-/// The options without which no BFT channel works, and whether they are missing.
+/// Returns the options that every BFT channel requires, and whether each is missing.
 fn required_bft_options(options: &smartbft::Options) -> [(&'static str, bool); 11] {
     [
         (

@@ -1,4 +1,4 @@
-//! Against a block that the reference genesis tool made of the same folders.
+//! Compares with a block that Fabric's configtxgen created from the same folders.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -31,7 +31,7 @@ fn org(name: &str, msp_id: &str, folder: &str, endpoints: Vec<Address>) -> Genes
     }
 }
 
-/// Addresses as the reference block has them, certificates from the files it was made of.
+/// Builds a spec with the reference block's addresses, and the certificate files that it was created from.
 fn spec_of(reference: &ConfigGroup) -> GenesisSpec {
     let orderer = &reference.groups["Orderer"];
     let kind = ConsensusType::decode(orderer.values["ConsensusType"].value.clone()).unwrap();
@@ -78,10 +78,10 @@ fn spec_of(reference: &ConfigGroup) -> GenesisSpec {
 }
 
 #[test]
-fn folders_and_defaults_give_the_reference_tools_config() {
+fn defaults_produce_same_config_as_configtxgen() {
     let bytes = fs::read(vectors().join("blocks/raft-three.block")).unwrap();
     let mut reference = group_of(&Block::decode(&bytes[..]).unwrap());
-    // The one thing in it that is no default.
+    // The only non-default value in the reference block.
     let application = reference.groups.get_mut("Application").unwrap();
     application.values.remove("ACLs").unwrap();
     let made = group_of(&spec_of(&reference).block(SystemTime::now()).unwrap());
@@ -113,7 +113,7 @@ fn solo(root: &Path, key: KeyType) -> GenesisSpec {
 }
 
 #[test]
-fn identities_made_here_make_a_config_that_passes_every_check() {
+fn generated_identities_produce_valid_config() {
     for key in [KeyType::Ed25519, KeyType::P256] {
         let root = tempfile::tempdir().unwrap();
         let spec = solo(root.path(), key);
@@ -148,7 +148,7 @@ fn bft(root: &Path, authority: KeyType, nodes: KeyType) -> GenesisSpec {
 }
 
 #[test]
-fn all_nodes_of_a_tree_can_be_the_consenters_of_a_bft_channel() {
+fn all_generated_nodes_can_be_bft_consenters() {
     let root = tempfile::tempdir().unwrap();
     let spec = bft(root.path(), KeyType::P256, KeyType::P256);
     let read = spec.profile().unwrap();
@@ -156,7 +156,7 @@ fn all_nodes_of_a_tree_can_be_the_consenters_of_a_bft_channel() {
     assert_eq!(review(&read.profile, "test", &block), Vec::<String>::new());
     let bundle = Bundle::from_block(&block).unwrap();
     let Ok(Consenters::Bft(members)) = consenters_of(bundle.orderer()) else {
-        panic!("no BFT channel");
+        panic!("not a BFT channel");
     };
     let ids: Vec<_> = members.iter().map(|member| member.id).collect();
     assert_eq!(ids, [1, 2, 3, 4]);
@@ -212,7 +212,7 @@ fn solo_profile_with_several_endpoints_gets_a_warning() {
 }
 
 #[test]
-fn bft_takes_no_consenter_with_an_ed25519_certificate() {
+fn bft_rejects_ed25519_consenter() {
     for (authority, nodes) in [
         (KeyType::P256, KeyType::Ed25519),
         (KeyType::Ed25519, KeyType::P256),
@@ -227,7 +227,7 @@ fn bft_takes_no_consenter_with_an_ed25519_certificate() {
 }
 
 #[test]
-fn a_block_file_replaces_an_older_one_whole() {
+fn block_file_is_replaced_atomically() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("new/genesis.block");
     let block = solo(root.path(), KeyType::Ed25519)
@@ -239,7 +239,7 @@ fn a_block_file_replaces_an_older_one_whole() {
     assert_eq!(Block::decode(&fs::read(&path).unwrap()[..]).unwrap(), block);
     assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-    // The process may take more away.
+    // The umask may clear more bits.
     assert_eq!(
         (mode(&path) & !0o640, mode(path.parent().unwrap()) & !0o750),
         (0, 0)
@@ -247,7 +247,7 @@ fn a_block_file_replaces_an_older_one_whole() {
 }
 
 #[test]
-fn a_block_that_cannot_be_written_leaves_nothing_behind() {
+fn failed_write_leaves_no_files() {
     let root = tempfile::tempdir().unwrap();
     let folder = root.path().join("taken.block");
     fs::create_dir_all(folder.join("inside")).unwrap();
@@ -256,7 +256,7 @@ fn a_block_that_cannot_be_written_leaves_nothing_behind() {
 }
 
 #[test]
-fn skipped_files_of_msp_folders_are_told() {
+fn skipped_msp_files_produce_warnings() {
     let root = tempfile::tempdir().unwrap();
     let spec = solo(root.path(), KeyType::Ed25519);
     let read = spec.profile().unwrap();
@@ -272,7 +272,7 @@ fn skipped_files_of_msp_folders_are_told() {
     );
 }
 
-/// A profile that is as it should be, and the warnings after `change`.
+/// Applies `change` to a valid profile and returns the warnings.
 fn reviewed(channel: &str, change: impl FnOnce(&mut Profile)) -> Vec<String> {
     let root = tempfile::tempdir().unwrap();
     let mut profile = solo(root.path(), KeyType::Ed25519).profile().unwrap().profile;
@@ -282,12 +282,12 @@ fn reviewed(channel: &str, change: impl FnOnce(&mut Profile)) -> Vec<String> {
 }
 
 #[test]
-fn a_block_that_is_as_it_should_be_needs_no_warning() {
+fn valid_block_produces_no_warnings() {
     assert_eq!(reviewed("test", |_| ()), Vec::<String>::new());
 }
 
 #[test]
-fn what_would_keep_nodes_from_joining_is_told_in_full() {
+fn mistakes_that_prevent_joining_produce_warnings() {
     type Change = fn(&mut Profile);
     let cases: [(Change, &[&str]); 6] = [
         (
@@ -377,19 +377,19 @@ fn what_would_keep_nodes_from_joining_is_told_in_full() {
 }
 
 #[test]
-fn a_policy_that_names_an_unknown_organisation_is_told() {
+fn policy_naming_unknown_organisation_warns() {
     let warnings = reviewed("test", |profile| {
         let rule = configtx::policy_rule::parse_policy("Signature", "OR('OrdererMsp.admin')").unwrap();
         profile.orderer.policies.insert("Admins".to_owned(), rule);
     });
     assert_eq!(
         warnings,
-        ["/Channel/Orderer/Admins: it names OrdererMsp, and no organisation has this MSP id"]
+        ["/Channel/Orderer/Admins: the policy names OrdererMsp, but no organisation has this MSP id"]
     );
 }
 
 #[test]
-fn a_host_with_a_scheme_or_a_port_is_told() {
+fn host_with_scheme_or_port_warns() {
     let root = tempfile::tempdir().unwrap();
     let org = solo(root.path(), KeyType::P256).orderer_orgs[0]
         .msp_folder
@@ -414,7 +414,7 @@ fn a_host_with_a_scheme_or_a_port_is_told() {
             });
             profile.application.as_mut().unwrap().organizations[0].anchor_peers = vec![peer];
         });
-        let about_host = format!("nobody can reach {host:?}");
+        let about_host = format!("{host:?} is not a valid host");
         told.iter().filter(|line| line.contains(&about_host)).count()
     };
     for host in ["grpcs://o.example.com", "o.example.com:7050"] {
@@ -426,7 +426,7 @@ fn a_host_with_a_scheme_or_a_port_is_told() {
 }
 
 #[test]
-fn a_consenter_whose_tls_authority_the_msp_lacks_is_told() {
+fn consenter_with_unlisted_tls_ca_warns() {
     let root = tempfile::tempdir().unwrap();
     let mut spec = solo(root.path(), KeyType::P256);
     let org = spec.orderer_orgs[0].msp_folder.parent().unwrap().to_owned();
@@ -455,7 +455,7 @@ fn a_consenter_whose_tls_authority_the_msp_lacks_is_told() {
 }
 
 #[test]
-fn a_folder_that_is_no_msp_is_named_with_its_organisation() {
+fn invalid_msp_folder_error_names_organisation() {
     let root = tempfile::tempdir().unwrap();
     let mut spec = solo(root.path(), KeyType::Ed25519);
     spec.application_orgs[0].msp_folder = root.path().join("nowhere");

@@ -1,4 +1,4 @@
-//! Processor time of a local process.
+//! CPU time of a local process.
 
 use std::fs;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Unit of `/proc/PID/stat`, independent of the kernel's timer frequency.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// The processor time of all threads of a process; none if it does not exist.
+/// Returns the CPU time of all threads of a process, or `None` if it does not exist.
 pub fn cpu_time(process: u32) -> Option<Duration> {
     ticks(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?)
         .map(|ticks| Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_spaces_and_brackets_moves_no_field() {
+    fn process_name_with_spaces_does_not_shift_fields() {
         let stat = "4711 (a) b) 1 (c) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20";
         assert_eq!(ticks(stat), Some(300));
         assert_eq!(ticks("4711 (cut) S 1 2"), None);
@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_uses_time_and_one_that_does_not_exist_has_none() {
+    fn cpu_time_grows_and_missing_process_has_none() {
         let own = std::process::id();
         let before = cpu_time(own).unwrap();
         let began = std::time::Instant::now();

@@ -33,12 +33,12 @@ pub(super) struct ChainStats {
 
 pub(super) struct FollowReport {
     pub(super) seen: ChainStats,
-    /// Whether everything was read up to the newest block at the time of the last answer.
+    /// Whether all blocks were read, up to the newest one at the time of the last response.
     pub(super) whole: bool,
     pub(super) failures: Vec<String>,
 }
 
-/// Where to start in a channel.
+/// The starting position in a channel.
 pub(super) struct Start {
     orderers: BlockSource,
     blocks: FailoverStream,
@@ -64,7 +64,7 @@ pub(super) async fn starts(
     for signer in spec.channels() {
         let orderers = BlockSource::new(targets, signer.clone(), DeliverService::Orderer);
         let verifier = verifier.take();
-        // Always requested, so that a missing channel or an unreachable node is reported at once.
+        // Always requested, so that a missing channel or an unreachable node is reported immediately.
         let newest = newest(&orderers).await?;
         let first = verifier.as_ref().map_or(newest.next(), ChainVerifier::next);
         starts.push(Start {
@@ -103,7 +103,7 @@ fn is_awaited(error: &ReadError) -> bool {
     error.is_transient() && !matches!(error, ReadError::Connect(_))
 }
 
-/// One for each channel.
+/// One follower per channel.
 pub(super) struct Followers(Vec<Follower>);
 
 impl Followers {
@@ -112,7 +112,7 @@ impl Followers {
         Self(starts.into_iter().enumerate().map(start).collect())
     }
 
-    /// Waits until the first channel was read up to `tip`. False if no block comes within `patience`.
+    /// Waits until the first channel has been read up to `tip`. Returns false if no block arrives within `patience`.
     pub(super) async fn reach(&mut self, tip: BlockNumber, patience: Duration) -> bool {
         let Some(first) = self.0.first_mut() else {
             return false;
@@ -181,8 +181,8 @@ impl Follower {
         }
     }
 
-    /// Waits for missing envelopes while blocks keep coming, then reads up to the newest block of that moment, since
-    /// an envelope may be repeated after its first copy.
+    /// Waits for missing envelopes while blocks keep arriving, then reads up to the current newest block, because a
+    /// duplicate may follow an envelope's first copy.
     async fn finish(mut self, patience: Duration) -> FollowReport {
         let failure = self.read_to_end(patience).await;
         self.task.abort();
@@ -207,7 +207,7 @@ impl Follower {
         let tip = match tokio::time::timeout(patience, newest(&self.orderers)).await {
             Ok(Ok(tip)) => tip,
             Ok(Err(error)) => return Some(error.to_string()),
-            Err(_) => return Some(format!("no newest block within {patience:?}")),
+            Err(_) => return Some(format!("cannot get the newest block within {patience:?}")),
         };
         match self.wait(patience, move |_, seen| reached(seen, tip)).await {
             WaitOutcome::Done => None,
@@ -216,7 +216,7 @@ impl Follower {
         }
     }
 
-    /// Waits until `done`, until no block has come for `patience`, or until the stream ends.
+    /// Waits until `done`, until no block has arrived for `patience`, or until the stream ends.
     async fn wait(&mut self, patience: Duration, done: impl Fn(&Tally, &ChainStats) -> bool) -> WaitOutcome {
         let mut idle = Duration::ZERO;
         loop {

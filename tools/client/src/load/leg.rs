@@ -9,10 +9,10 @@ use super::send::Work;
 use super::tally::Tally;
 use crate::broadcast::{BroadcastAnswers, BroadcastError, BroadcastSender, StreamEnded};
 
-/// Interval between checks for overdue answers.
+/// Interval between checks for overdue responses.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Why not everything was acknowledged.
+/// The reason that some envelopes were not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LegError {
     #[error(transparent)]
@@ -42,7 +42,7 @@ pub(super) struct Leg<'a> {
     patience: Duration,
     sent: AtomicUsize,
     answered: AtomicUsize,
-    /// Time of the newest answer, in the tally's clock.
+    /// Time of the latest response, on the tally's clock.
     last_answer: AtomicU64,
 }
 
@@ -76,7 +76,7 @@ impl<'a> Leg<'a> {
             .collect()
     }
 
-    /// Sends everything from `begin` on, and waits for the answers.
+    /// Sends all envelopes starting at `begin`, and waits for the responses.
     pub(super) async fn run(
         &self,
         sender: BroadcastSender,
@@ -115,7 +115,7 @@ impl<'a> Leg<'a> {
             wait_until(&self.work.tally, due).await;
         }
         let slot = sender.ready().await?;
-        // Before sending: the block may arrive before this task runs again.
+        // Record the time before sending: the block may arrive before this task runs again.
         let tally = &self.work.tally;
         tally.sent(index, due.unwrap_or_else(|| tally.now()));
         slot.send(tally.envelope(index))
@@ -132,7 +132,7 @@ impl<'a> Leg<'a> {
         Ok(())
     }
 
-    /// Returns when an envelope is overdue and no other answer has come meanwhile.
+    /// Returns when an envelope is overdue and no other response has arrived in the meantime.
     async fn watch(&self) -> LegError {
         let tally = &self.work.tally;
         loop {
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn envelopes_are_due_evenly() {
+    fn envelopes_are_scheduled_evenly() {
         assert_eq!(
             (due(0, 5000), due(1, 5000), due(5000, 5000)),
             (0, 200_000, 1_000_000_000)

@@ -18,10 +18,10 @@
 //! | `report` | the verdict and the numbers |
 //! | `read` | another measurement: reading an existing chain |
 //! | `progress` | progress, and ending a run early |
-//! | `cpu` | processor time of the node |
+//! | `cpu` | CPU time of the node |
 //!
-//! The load often runs on the node's machine, so it does little for each envelope: everything is signed and
-//! serialized before the clock starts, answers are compared as bytes, and blocks are only split into their entries.
+//! The load generator often runs on the node's machine, so it does little work per envelope: everything is signed and
+//! serialized before the clock starts, responses are compared as bytes, and blocks are only split into their entries.
 
 mod count;
 mod cpu;
@@ -54,7 +54,7 @@ pub use read::{Chain, ReadError, ReadReport, ReadSpec};
 pub use report::{Latency, LoadReport};
 pub use spec::{LoadSpec, MEMORY_BYTES_MAX};
 
-/// Why a run could not start, or has no result.
+/// Error that prevents a run from starting or producing a result.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// There are no envelopes, streams or signers.
@@ -80,9 +80,9 @@ pub enum LoadError {
     /// Blocks cannot be followed.
     #[error("cannot follow channel {channel}: {source}")]
     Deliver {
-        /// Which channel.
+        /// Name of the channel.
         channel: String,
-        /// Why.
+        /// The Deliver error.
         source: DeliverError,
     },
     /// A block did not arrive.
@@ -99,9 +99,9 @@ pub enum LoadError {
     Signing(#[from] tokio::task::JoinError),
 }
 
-/// Runs a load. `progress` is updated meanwhile, and can end it early.
+/// Runs a load. `progress` is updated during the run, and can stop it early.
 ///
-/// Refusals and broken streams do not end the run; the report has them.
+/// Rejections and broken streams do not stop the run; they are listed in the report.
 pub async fn run(spec: &LoadSpec, progress: &Arc<Progress>) -> Result<LoadReport, LoadError> {
     let mut load = Load::prepare(spec, progress, None).await?;
     load.send().await;
@@ -116,12 +116,12 @@ pub struct Load {
     followers: follow::Followers,
     /// Connections for the first pass.
     lines: Vec<send::Line>,
-    /// On BFT channels, whose envelopes go to all orderers.
+    /// Number of consenters on BFT channels, whose envelopes go to all orderers.
     bft_consenters: Option<usize>,
     signing_time: Duration,
     outcome: send::Outcome,
     resent: u64,
-    /// Processor time of the node when the clock started.
+    /// CPU time of the node when the clock started.
     cpu_before: Option<Duration>,
 }
 
@@ -129,7 +129,7 @@ impl Load {
     /// Connects, signs, and starts to follow the channels. With a `verifier` each block of the first channel is
     /// verified from `verifier.next()` on, and the report has the first failure.
     ///
-    /// Connects before signing, so that a wrong address or a missing channel is reported at once.
+    /// Connects before signing, so that a wrong address or a missing channel is reported immediately.
     pub async fn prepare(
         spec: &LoadSpec,
         progress: &Arc<Progress>,
@@ -164,7 +164,7 @@ impl Load {
         })
     }
 
-    /// Starts the clock, sends all envelopes and waits for the answers.
+    /// Starts the clock, sends all envelopes and waits for the responses.
     pub async fn send(&mut self) {
         self.cpu_before = self.spec.node_process.and_then(cpu_time);
         self.tally.start_clock();
@@ -172,8 +172,8 @@ impl Load {
         self.pass(None, lines).await;
     }
 
-    /// Sends refused envelopes again, and those lost with the orderer at `target`: unanswered when it ended, and in
-    /// no block up to `tip`. Returns their number.
+    /// Resends rejected envelopes, and envelopes lost with the orderer at `target`: those in flight when it stopped
+    /// that are in no block up to `tip`. Returns their number.
     ///
     /// The caller must make sure that nothing sent to that orderer is in flight any more: it was killed, and the
     /// others have ordered blocks since, at least up to `tip`. Otherwise an envelope may be ordered twice. Envelopes
@@ -205,7 +205,8 @@ impl Load {
         self.outcome.losses.extend(outcome.losses);
     }
 
-    /// Reads the channels to their ends and creates the report. The account is for counting in other ledgers.
+    /// Reads the channels to their ends and creates the report. The returned [`SentEnvelopes`] can be counted in other
+    /// ledgers.
     pub async fn finish(self) -> (LoadReport, SentEnvelopes) {
         let followed = self.followers.finish(self.spec.patience).await;
         let cpu = self.spec.node_process.and_then(cpu_time).zip(self.cpu_before);

@@ -9,7 +9,7 @@ use tokio::task::JoinError;
 
 use super::{LoadSpec, Progress};
 
-/// The signed envelopes, and the time it took. None if the run was stopped.
+/// Returns the signed envelopes and the signing time. The list is empty if the run was stopped.
 pub(super) async fn envelopes(
     spec: &LoadSpec,
     progress: &Arc<Progress>,

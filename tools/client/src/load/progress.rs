@@ -17,8 +17,8 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Ends the run early: nothing more is signed or sent, the run waits for envelopes in flight, and the report has
-    /// the result so far.
+    /// Stops the run early: nothing more is signed or sent, the run waits for in-flight envelopes, and the report
+    /// covers the results so far.
     pub fn stop(&self) {
         self.stopped.send_replace(true);
     }

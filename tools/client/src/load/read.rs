@@ -27,7 +27,7 @@ pub struct ReadSpec {
     pub genesis: Option<SealedBlock>,
 }
 
-/// Why a chain was not read to its end.
+/// Error reading a chain.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The node cannot be reached.
@@ -36,25 +36,25 @@ pub enum ReadError {
     /// The node does not deliver.
     #[error("cannot read channel {channel}: {source}")]
     Deliver {
-        /// Which channel.
+        /// Name of the channel.
         channel: String,
-        /// Why.
+        /// The Deliver error.
         source: DeliverError,
     },
     /// A block is invalid.
     #[error("block {number} of channel {channel} does not verify: {source}")]
     Verify {
-        /// Which channel.
+        /// Name of the channel.
         channel: String,
-        /// Which block.
+        /// Number of the block.
         number: BlockNumber,
-        /// What is wrong with it.
+        /// The verification error.
         source: VerifyError,
     },
     /// Block 0 differs from the expected one.
-    #[error("block 0 of channel {channel} is not the genesis block that is expected")]
+    #[error("block 0 of channel {channel} is not the expected genesis block")]
     OtherGenesis {
-        /// Which channel.
+        /// Name of the channel.
         channel: String,
     },
 }
@@ -74,7 +74,7 @@ pub struct ReadReport {
     pub envelopes: u64,
     /// Size in bytes.
     pub bytes: u64,
-    /// From the request to the last block.
+    /// Seconds from the request to the last block.
     pub seconds: f64,
     /// Blocks per second.
     pub blocks_per_second: f64,
@@ -229,7 +229,7 @@ impl ReadReport {
 }
 
 impl fmt::Display for ReadReport {
-    /// Text for people.
+    /// Formats the report as human-readable text.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let how = if self.verified { "verified" } else { "not verified" };
         let end = if self.ok { "" } else { ", then interrupted" };

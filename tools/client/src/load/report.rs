@@ -37,7 +37,7 @@ pub struct LoadReport {
     pub streams: usize,
     /// Whether each envelope had its own stream.
     pub one_by_one: bool,
-    /// Maximum number of unanswered envelopes on a stream.
+    /// Maximum number of in-flight envelopes per stream.
     pub in_flight_max: usize,
     /// Number of envelopes sent.
     pub sent: u64,
@@ -67,15 +67,15 @@ pub struct LoadReport {
     pub seconds: f64,
     /// Delivered envelopes per second.
     pub throughput: f64,
-    /// Processor time of the node from the first envelope to the end; none if its process is unknown.
+    /// CPU time of the node from the first envelope to the end; `None` if its process is unknown.
     pub node_cpu_seconds: Option<f64>,
-    /// The same for each delivered envelope, in microseconds.
+    /// CPU time of the node per delivered envelope, in microseconds.
     pub node_cpu_us_each: Option<f64>,
     /// Time from sending an envelope to its block. With a rate it counts from when the envelope was due.
     pub delivery: Latency,
     /// Time from the same moment to the acknowledgement.
     pub acknowledgement: Latency,
-    /// Why streams changed their orderer.
+    /// The reasons that streams failed over to another orderer.
     pub losses: Vec<String>,
     /// Errors.
     pub failures: Vec<String>,
@@ -257,7 +257,7 @@ impl LoadReport {
 }
 
 impl fmt::Display for LoadReport {
-    /// Text for people.
+    /// Formats the report as human-readable text.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.headline(f)?;
         writeln!(
@@ -268,7 +268,7 @@ impl fmt::Display for LoadReport {
         if let Some((all, each)) = self.node_cpu_seconds.zip(self.node_cpu_us_each) {
             writeln!(
                 f,
-                "node            {each:.1} us of processor time an envelope ({all:.2} s)"
+                "node            {each:.1} us of CPU time per envelope ({all:.2} s)"
             )?;
         }
         let since = self.rate.map_or("", |_| " after it was due");

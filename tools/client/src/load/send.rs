@@ -1,8 +1,8 @@
 //! The broadcast streams of a pass. Stream `s` of `n` sends the envelopes `s`, `s + n`, `s + 2n`, ...
 //!
-//! Without a rate a stream is a closed loop: it sends when an answer makes room, and latencies count from sending.
-//! With a rate each envelope has a time at which it is due, and latencies count from then, so that waiting for a
-//! stalled node is included.
+//! Without a rate, a stream is a closed loop: it sends whenever a response frees a slot, and latency is measured from
+//! the send time. With a rate, each envelope has a scheduled time and latency is measured from then, so that it
+//! includes waiting for a stalled node.
 //!
 //! If a stream loses its orderer, it ends, or continues at another one with the envelopes not sent yet. Each [`Leg`]
 //! is the part with one orderer.
@@ -25,7 +25,7 @@ use crate::broadcast::{self, BroadcastAnswers, BroadcastGroup, BroadcastOptions,
 use crate::config_update::newest_config;
 use crate::connection::{ConnectError, Connection, Target};
 
-/// Pause after an unreachable orderer, or one that accepted nothing.
+/// Backoff after an orderer is unreachable or has accepted nothing.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A connection, with the index of its target.
@@ -92,9 +92,9 @@ pub(super) struct Outcome {
 pub(super) struct Loss {
     pub(super) target: usize,
     pub(super) reason: String,
-    /// Envelopes sent there without an answer. They may be in a block.
+    /// Envelopes sent to this orderer without a response. They may be in a block.
     pub(super) unanswered: Vec<usize>,
-    /// The refused envelope, which is in no block.
+    /// The rejected envelope, which was not ordered.
     pub(super) refused: Option<usize>,
 }
 

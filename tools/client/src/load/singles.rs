@@ -62,7 +62,7 @@ impl SingleShotLoad {
         };
         tally.sent(index, due.unwrap_or_else(|| tally.now()));
         let (sender, mut answers) = open(self.group.as_ref(), connection, options);
-        // Fails if the stream has ended; then the answer has the reason.
+        // Fails only if the stream has ended, in which case the response contains the reason.
         let _ = sender.send(tally.envelope(index)).await;
         let answer = tokio::time::timeout(self.patience, answers.next()).await;
         if answer.map_err(|_| LegError::Silence(self.patience))??.is_some() {

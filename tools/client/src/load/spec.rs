@@ -29,31 +29,32 @@ pub struct LoadSpec {
     pub payload_bytes: usize,
     /// Number of broadcast streams, each with its own connection.
     pub streams: usize,
-    /// Maximum number of unanswered envelopes on a stream.
+    /// Maximum number of in-flight envelopes per stream.
     pub in_flight_max: usize,
     /// The acknowledgement level; none for the node's setting.
     pub acknowledge: Option<Acknowledge>,
     /// Envelopes per second on all streams; none for as many as possible.
     pub rate: Option<u32>,
-    /// How long to wait for the next answer while envelopes are unanswered, and for the next block while acknowledged
-    /// ones are missing.
+    /// How long to wait for the next response while envelopes are in flight, and for the next block while acknowledged
+    /// envelopes are missing.
     pub patience: Duration,
-    /// What happens to a stream that loses its orderer or gets `SERVICE_UNAVAILABLE`: with false it ends with an
-    /// error; with true it continues at the next orderer with the envelopes not sent yet. Unanswered envelopes may be
-    /// in a block, and are not sent again automatically: see [`Load::send_again`](super::Load::send_again).
+    /// Whether a stream that loses its orderer or receives `SERVICE_UNAVAILABLE` continues at the next orderer with the
+    /// unsent envelopes, instead of failing. In-flight envelopes may already be in a block and are not resent
+    /// automatically: see [`Load::send_again`](super::Load::send_again).
     pub fail_over: bool,
     /// Memory limit for signed envelopes.
     pub memory_bytes_max: u64,
-    /// Opens a stream for each envelope, as Fabric's gateway does. Then `streams` is the number of connections and
-    /// `in_flight_max` that of unanswered envelopes on each. The first error ends a connection, whatever `fail_over`
-    /// is.
+    /// Whether to open a stream for each envelope, as Fabric's gateway does. `streams` is then the number of
+    /// connections, and `in_flight_max` applies per connection. The first error closes a connection, regardless of
+    /// `fail_over`.
     pub one_by_one: bool,
-    /// Process id of a local node, to report its processor time.
+    /// Process id of a local node, to report its CPU time.
     pub node_process: Option<u32>,
 }
 
 impl LoadSpec {
-    /// 50,000 envelopes of 1 KiB on 4 streams, each with at most 1000 unanswered ones, as fast as possible.
+    /// Creates the default spec: 50,000 envelopes of 1 KiB on 4 streams with up to 1000 in flight each, at an unlimited
+    /// rate.
     pub fn new(targets: Vec<Target>, signers: Vec<EnvelopeSigner>) -> Self {
         Self {
             targets,

@@ -61,7 +61,7 @@ impl Tally {
         }
     }
 
-    /// Times count from here.
+    /// Starts the clock that all times are relative to.
     pub(super) fn start_clock(&self) {
         *self.clock.lock() = Instant::now();
     }
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_matched_whole_and_in_their_channel() {
+    fn entries_match_by_full_content_and_channel() {
         let tally = tally();
         let mut changed = vec![1; 40];
         changed[0] = 9;
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_is_complete_when_all_its_acknowledged_were_delivered() {
+    fn channel_completes_when_acknowledged_envelopes_are_delivered() {
         let tally = tally();
         tally.sent(0, tally.now());
         assert!(tally.is_complete(0));

@@ -89,14 +89,17 @@ fn node_ous(folder: &Path, ous: &Cursor<'_>, warnings: &mut Vec<String>) -> Resu
     })
 }
 
-/// Without a certificate, the role is valid for all authorities of the MSP.
+/// Without a certificate, the role is valid for all CAs of the MSP.
 fn role_certificate(folder: &Path, key: &str, name: &str, warnings: &mut Vec<String>) -> Bytes {
     let mut without = |why: &dyn std::fmt::Display| {
-        warnings.push(format!("{key} stays without certificate: {why}"));
+        warnings.push(format!("{key} has no certificate: {why}"));
         Bytes::new()
     };
     if name.is_empty() {
-        return without(&format!("{} names none", folder.join("config.yaml").display()));
+        return without(&format!(
+            "{} does not specify one",
+            folder.join("config.yaml").display()
+        ));
     }
     read(&folder.join(name)).unwrap_or_else(|error| without(&error))
 }
@@ -139,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_that_are_switched_off_are_not_there() {
+    fn disabled_roles_are_omitted() {
         for text in [
             "",
             "# nothing\n",
@@ -152,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_an_error_with_its_line() {
+    fn invalid_config_error_includes_line() {
         for (text, expected) in [
             (
                 "NodeOUs:\n  Enable: maybe\n",

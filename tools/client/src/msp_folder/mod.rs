@@ -52,7 +52,7 @@ impl MspFolder {
         Ok(Self { settings, warnings })
     }
 
-    /// As in a channel's config.
+    /// Returns the MSP as it appears in a channel's config.
     pub fn to_wire(&self) -> MspConfig {
         MspConfig {
             r#type: 0,
@@ -89,7 +89,7 @@ fn pem_files(folder: &Path, warnings: &mut Vec<String>) -> Result<Vec<Bytes>, Ms
         if pem::parse(&content).is_ok() {
             found.push(content);
         } else {
-            warnings.push(format!("{} holds no PEM block and is skipped", path.display()));
+            warnings.push(format!("{} contains no PEM block and is skipped", path.display()));
         }
     }
     Ok(found)

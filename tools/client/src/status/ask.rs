@@ -1,4 +1,4 @@
-//! Asks a node for its status: the operations listener, and the admin listener if that is not enough.
+//! Queries a node's status from its operations listener, falling back to the admin listener.
 
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus, IDEN
 /// Time limit for all requests to a node.
 const NODE_TIME_MAX: Duration = Duration::from_secs(8);
 
-const NO_LISTENER: &str = "neither an operations listener nor an admin listener is given for it";
+const NO_LISTENER: &str = "neither an operations listener nor an admin listener is given for this node";
 const NO_OPERATIONS: &str =
-    "no operations listener is given for it, so its version, disks and certificates are not known";
-const NO_READYZ: &str = "it has no /readyz, as Fabric's orderers: its disks and certificates are not known";
+    "no operations listener is given for this node, so its version, disks and certificates are not known";
+const NO_READYZ: &str =
+    "the node has no /readyz (like Fabric's orderers), so its disks and certificates are not known";
 
 pub(super) async fn look_at(node: &NodeAccess) -> NodeStatus {
     let asked = tokio::time::timeout(NODE_TIME_MAX, ask(node)).await;
@@ -58,7 +59,8 @@ async fn ask_admin(node: &NodeAccess, untold: Option<String>) -> NodeStatus {
     }
 }
 
-/// For Fabric's orderers, which have health and version there, but channels only at the admin listener.
+/// Queries a Fabric orderer, whose operations listener reports health and version; channels come from the admin
+/// listener.
 async fn ask_without_readyz(node: &NodeAccess, operations: &OperationsClient) -> NodeStatus {
     let asked = Timestamp::now();
     let health = match operations.health().await {
@@ -71,7 +73,7 @@ async fn ask_without_readyz(node: &NodeAccess, operations: &OperationsClient) ->
         None => NodeStatus::new(&node.name, ALIVE),
     };
     if !status.answered() {
-        // Only the admin listener does not answer, as the error says.
+        // Only the admin listener is unresponsive, which the error reports.
         ALIVE.clone_into(&mut status.state);
     }
     if status.version.is_none() {
@@ -110,7 +112,7 @@ fn told(node: &str, readiness: Readiness, asked: Timestamp, answered: Timestamp)
     }
 }
 
-/// The node read its clock between request and answer.
+/// Estimates the clock offset, given that the node read its clock between request and response.
 pub(super) fn clock_ms(time: &str, asked: Timestamp, answered: Timestamp) -> Option<i64> {
     let time: Timestamp = time.parse().ok()?;
     let (asked, answered) = (asked.as_millisecond(), answered.as_millisecond());
@@ -170,7 +172,8 @@ pub(super) fn judged(info: ChannelInfo) -> ChannelReadiness {
     }
 }
 
-/// What an active consenter names. With a damaged block it serves the others; with a refused identity it is of no use.
+/// Classifies the fault that an active consenter reports. With a corrupt block it still serves the other blocks; with a
+/// rejected identity it is unusable.
 fn fault_of_consenter(message: String) -> Reason {
     let blocking = message.starts_with(IDENTITY_REFUSED);
     let code = if blocking {
@@ -185,12 +188,12 @@ fn fault_of_consenter(message: String) -> Reason {
     }
 }
 
-/// The warning about members that do not answer, as in `/readyz`.
+/// Returns the warning about unresponsive members, as in `/readyz`.
 pub fn missing_members(consensus: &Consensus) -> Option<Reason> {
     let missing = consensus.missing().into_iter();
     let names: Vec<_> = missing.map(|id| consensus.name(id)).collect();
     let verb = if names.len() == 1 { "does" } else { "do" };
-    // Members of BFT hear each other, and not their leader alone.
+    // BFT members communicate with each other, not only with the leader.
     let whom = if consensus.is_bft() {
         "this node"
     } else {

@@ -1,7 +1,7 @@
 //! Compares the blocks of nodes: heights can be equal where the histories are not.
 //!
-//! Each node names the hash of its newest block. Of the highest node, the blocks with the numbers of the others' newest ones are
-//! fetched. Only if two differ, more are fetched to find the first one that does.
+//! Each node reports the hash of its newest block. The corresponding blocks are fetched from the highest node and
+//! compared. Only on a mismatch are more blocks fetched, to find the first difference.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::{NodeAccess, NodeStatus};
 use crate::operations::Reason;
 use crate::participation::BlockChoice;
 
-/// Code of the problem that two nodes have different blocks of one number.
+/// Problem code for two nodes that have different blocks with the same number.
 const TWO_HISTORIES: &str = "two_histories";
 
 /// Time limit for a comparison.
 const TIME_MAX: Duration = Duration::from_secs(8);
-/// Comparisons at once.
+/// Maximum number of concurrent comparisons.
 const CONCURRENT_MAX: usize = 16;
 
 /// A channel on a node.
@@ -44,7 +44,7 @@ struct Difference {
 
 /// Adds the problem to both nodes where their blocks differ.
 pub(super) async fn compare(access: &[NodeAccess], nodes: &mut [NodeStatus]) {
-    // Futures, not a closure of the stream: that would make all of this unusable for tasks of a runtime.
+    // Collect the futures first: a closure in the stream would prevent this future from being spawned as a task.
     let comparing: Vec<_> = pairs(access, nodes).into_iter().map(compare_pair).collect();
     let found: Vec<Difference> = stream::iter(comparing)
         .buffer_unordered(CONCURRENT_MAX)
@@ -103,7 +103,7 @@ fn pairs<'a>(access: &'a [NodeAccess], nodes: &[NodeStatus]) -> Vec<Pair<'a>> {
     pairs
 }
 
-/// In words; none if there is none, or if it cannot be found out.
+/// Describes the difference. Returns `None` if there is none or it cannot be determined.
 async fn difference(channel: &ChannelId, highest: Holder<'_>, other: Holder<'_>) -> Option<String> {
     let newest = other.height - 1;
     if !differs(channel, highest, other, newest).await? {

@@ -1,5 +1,5 @@
-//! The status of a cluster: what each node says of itself (`ask`), and how they differ: in height, and in their blocks
-//! (`history`). `ordain status` and the doctors show these same problems.
+//! The status of a cluster: each node's own report (`ask`), and the differences between nodes in height and in blocks
+//! (`history`). `ordain status` and the doctors show the same problems.
 
 mod ask;
 mod history;
@@ -31,7 +31,7 @@ pub struct NodeAccess {
 pub struct ClusterStatus {
     /// The overall result.
     pub verdict: Verdict,
-    /// In the given order.
+    /// The nodes, in the given order.
     pub nodes: Vec<NodeStatus>,
     /// The expected channel, if no node has it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -42,11 +42,11 @@ pub struct ClusterStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Each node answers, and all its channels are ready with all their members.
+    /// Every node responds, and all its channels are ready with all their members.
     Well,
-    /// Each node answers, but something is not ready or [missing](ClusterStatus::is_degraded).
+    /// Every node responds, but something is not ready or [missing](ClusterStatus::is_degraded).
     NotReady,
-    /// A node does not answer.
+    /// A node does not respond.
     Unreachable,
 }
 
@@ -57,25 +57,25 @@ pub struct NodeStatus {
     pub node: String,
     /// `ready`, `not_ready`, `starting`, `stopping` or `unreachable`; `alive` if its channels are unknown.
     pub state: String,
-    /// Why requests failed.
+    /// The error of a failed request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// Why information is missing although no request failed.
+    /// The reason that information is missing although no request failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// Its version, if known.
+    /// The node's version, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// How far its clock is ahead of this machine's, in milliseconds, up to the duration of the request.
+    /// Offset of the node's clock from this machine's, in milliseconds, accurate to the duration of the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_ms: Option<i64>,
     /// Problems of the whole node.
     pub reasons: Vec<Reason>,
     /// The file systems that it writes to.
     pub disks: Vec<Disk>,
-    /// Its own certificates.
+    /// The node's own certificates.
     pub certificates: Vec<Certificate>,
-    /// Its channels.
+    /// The node's channels.
     pub channels: Vec<ChannelStatus>,
 }
 
@@ -89,23 +89,23 @@ pub struct ChannelStatus {
     pub said: ChannelReadiness,
 }
 
-/// State of a node that does not answer.
+/// State of a node that does not respond.
 pub const UNREACHABLE: &str = "unreachable";
 /// State of a node with unknown channels.
 pub const ALIVE: &str = "alive";
 const READY: &str = "ready";
 const NOT_READY: &str = "not_ready";
 
-/// How long a new block may take from one node to the others.
+/// Maximum expected time for a new block to reach all nodes.
 const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Code of the problem that blocks are missing.
+/// Problem code for missing blocks.
 const BEHIND: &str = "behind";
-/// Code of the warning about a member that does not answer the others.
+/// Warning code for a member that does not respond to the others.
 const MEMBER_MISSING: &str = "member_missing";
 
 impl NodeStatus {
-    /// Whether it answered.
+    /// Whether the node responded.
     pub fn answered(&self) -> bool {
         self.state != UNREACHABLE
     }
@@ -172,7 +172,8 @@ impl ClusterStatus {
     }
 }
 
-/// Asks all nodes concurrently. A second time if one seems to lack blocks for good: the missing one may just be on its way.
+/// Queries all nodes concurrently. Queries again if a node appears stalled, because the missing block may still be in
+/// flight.
 pub async fn cluster_status(nodes: &[NodeAccess]) -> ClusterStatus {
     let mut found = join_all(nodes.iter().map(ask::look_at)).await;
     if compare(found.clone()).has_stalled() {
@@ -234,7 +235,7 @@ fn add_missing_channels(nodes: &mut [NodeStatus]) {
     }
 }
 
-/// Adds the problem where a lag does not shrink, unless the node has told why.
+/// Adds a problem for each channel whose lag is not shrinking, unless the node already reports a cause.
 fn add_stalled(node: &mut NodeStatus) {
     let of_channel = |channel: &ChannelStatus| {
         let message = stalled(channel.lag, channel.said.since_block()?)?;

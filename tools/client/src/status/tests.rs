@@ -29,7 +29,7 @@ fn node(name: &str, channels: Vec<ChannelStatus>) -> NodeStatus {
 }
 
 #[test]
-fn a_channel_lags_behind_the_highest_node() {
+fn lag_is_measured_against_highest_node() {
     let status = compare(vec![
         node("a", vec![channel("x", 7, "active"), channel("y", 1, "active")]),
         node("b", vec![channel("x", 5, "active")]),
@@ -45,7 +45,7 @@ fn a_channel_lags_behind_the_highest_node() {
 }
 
 #[test]
-fn a_lag_that_does_not_shrink_is_a_problem_with_its_time() {
+fn persistent_lag_is_reported_with_duration() {
     let lagging = |seconds: u64| {
         let mut lagging = channel("x", 5, "active");
         let more = &mut lagging.said.info.more;
@@ -66,14 +66,14 @@ fn a_lag_that_does_not_shrink_is_a_problem_with_its_time() {
 }
 
 #[test]
-fn a_clock_is_compared_with_the_middle_of_question_and_answer() {
+fn clock_offset_uses_request_midpoint() {
     let at = |second| Timestamp::from_second(second).unwrap();
     assert_eq!(clock_ms("1970-01-01T00:01:00Z", at(40), at(60)), Some(10_000));
     assert_eq!(clock_ms("noon", at(40), at(60)), None);
 }
 
 #[test]
-fn a_damaged_block_is_a_warning_on_a_channel_that_is_ordered() {
+fn corrupt_block_is_warning_on_active_channel() {
     for (status, blocking) in [("active", false), ("inactive", true)] {
         let mut info = channel("x", 7, status).said.info;
         info.reason = Some("block 3 is damaged".to_owned());
@@ -84,7 +84,7 @@ fn a_damaged_block_is_a_warning_on_a_channel_that_is_ordered() {
 }
 
 #[test]
-fn a_channel_that_refuses_the_identity_of_its_node_is_not_ready() {
+fn rejected_node_identity_makes_channel_not_ready() {
     let mut info = channel("x", 7, "active").said.info;
     info.reason = Some(format!("{IDENTITY_REFUSED}: it is of Typo"));
     let said = judged(info);
@@ -114,7 +114,7 @@ fn without_a_member() -> ChannelStatus {
 }
 
 #[test]
-fn a_consenter_without_the_channel_has_a_problem_and_another_node_has_none() {
+fn missing_channel_is_problem_only_for_consenters() {
     let status = compare(vec![
         node("o1:7050", vec![without_a_member()]),
         node("o3:7050", Vec::new()),
@@ -129,7 +129,7 @@ fn a_consenter_without_the_channel_has_a_problem_and_another_node_has_none() {
 }
 
 #[test]
-fn a_member_that_does_not_answer_is_called_by_its_address() {
+fn unresponsive_member_is_named_by_address() {
     let said = without_a_member().said;
     assert!(said.ready);
     assert_eq!(
@@ -139,7 +139,7 @@ fn a_member_that_does_not_answer_is_called_by_its_address() {
 }
 
 #[test]
-fn a_bft_channel_stops_without_a_quorum_and_a_raft_channel_without_a_majority() {
+fn outage_warning_uses_bft_quorum_or_raft_majority() {
     let five_of_seven = |kind: &str| Consensus {
         kind: kind.to_owned(),
         members: (1..=7).collect(),
@@ -157,7 +157,7 @@ fn a_bft_channel_stops_without_a_quorum_and_a_raft_channel_without_a_majority() 
 }
 
 #[test]
-fn a_channel_that_is_on_no_node_is_missed() {
+fn channel_on_no_node_is_reported_missing() {
     let well = || node("a", vec![channel("x", 7, "active")]);
     let starting = || NodeStatus::new("b", "starting");
     let gone = || NodeStatus::unreachable("c", "refused".to_owned());
@@ -165,7 +165,7 @@ fn a_channel_that_is_on_no_node_is_missed() {
         (vec![well(), node("b", vec![])], "x", false),
         (vec![well(), node("b", vec![])], "y", true),
         (vec![node("b", vec![])], "x", true),
-        // It may have the channel.
+        // These nodes may have the channel.
         (vec![well(), starting()], "y", false),
         (vec![well(), gone()], "y", false),
         (vec![NodeStatus::new("fabric", ALIVE)], "y", false),
@@ -180,7 +180,7 @@ fn a_channel_that_is_on_no_node_is_missed() {
 }
 
 #[test]
-fn the_worst_node_decides() {
+fn worst_node_determines_verdict() {
     let well = || node("a", vec![channel("x", 7, "active")]);
     let onboarding = || node("b", vec![channel("x", 7, "onboarding")]);
     let gone = || NodeStatus::unreachable("c", "refused".to_owned());
@@ -197,8 +197,7 @@ fn the_worst_node_decides() {
     }
 }
 
-/// Answers GET requests with the body in `routes` for the path. Other paths are unknown, with the answer of Fabric's
-/// orderers.
+/// Serves GET requests with the bodies in `routes`. Other paths get the not-found response of Fabric's orderers.
 async fn serve(routes: &'static [(&'static str, &'static str)]) -> SocketAddr {
     let routes = routes.iter();
     let routes = routes.map(|(path, body)| ((*path).to_owned(), body.as_bytes().to_vec()));
@@ -255,7 +254,7 @@ fn extend(chain: &mut Vec<SealedBlock>, entry: &'static str, count: usize) {
 }
 
 #[tokio::test]
-async fn two_histories_are_told_with_the_first_block_that_differs() {
+async fn fork_is_reported_with_first_differing_block() {
     let mut ours = Vec::new();
     extend(&mut ours, "same", 11);
     let mut theirs = ours.clone();
@@ -300,7 +299,7 @@ fn access(operations: Option<SocketAddr>, admin: Option<SocketAddr>) -> NodeAcce
 }
 
 #[tokio::test]
-async fn an_orderer_without_readyz_is_judged_by_its_health_and_its_channels() {
+async fn status_without_readyz_uses_health_and_channels() {
     let operations = serve(&[HEALTH, VERSION]).await;
     let admin = serve(&[
         (
@@ -329,7 +328,7 @@ async fn an_orderer_without_readyz_is_judged_by_its_health_and_its_channels() {
 }
 
 #[tokio::test]
-async fn an_orderer_of_which_only_the_health_is_known_is_not_called_ready() {
+async fn health_alone_does_not_imply_ready() {
     let operations = serve(&[HEALTH, VERSION]).await;
     let status = cluster_status(&[access(Some(operations), None)]).await;
     let node = &status.nodes[0];
@@ -341,7 +340,7 @@ async fn an_orderer_of_which_only_the_health_is_known_is_not_called_ready() {
 }
 
 #[tokio::test]
-async fn without_an_operations_listener_it_is_said_what_cannot_be_known() {
+async fn missing_operations_listener_adds_note() {
     let admin = serve(&[(
         "/participation/v1/channels",
         r#"{"systemChannel":null,"channels":null}"#,

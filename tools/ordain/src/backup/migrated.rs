@@ -1,5 +1,5 @@
-//! Keeps forged blocks out of the copy of a channel that has migrated to BFT. The blocks before the migration have one signature,
-//! which any member can make.
+//! Keeps forged blocks out of the copy of a channel that has migrated to BFT. Blocks before the migration carry a
+//! single signature, which any member can produce.
 
 use protos::SealedBlock;
 use sdk::{Blocks, Client};
@@ -43,6 +43,6 @@ impl ProvenBlocks {
         Err(Failure::new(format!(
             "block {number} of this node is not part of the chain that a quorum has signed"
         ))
-        .hint("the node is faulty; name another one with --orderer"))
+        .hint("the node is faulty; select another one with --orderer"))
     }
 }

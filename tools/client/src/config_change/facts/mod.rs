@@ -25,9 +25,9 @@ const FINGERPRINT_BYTES: usize = 6;
 /// One part of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fact {
-    /// Unique in its value.
+    /// Label, unique within the value.
     pub label: String,
-    /// Empty if the label says everything.
+    /// Text; empty if the label alone is sufficient.
     pub text: String,
 }
 
@@ -131,7 +131,7 @@ pub fn fingerprint(bytes: &[u8]) -> String {
     format!("{} bytes, SHA-256 {hash}...", bytes.len())
 }
 
-/// A text without control characters, which could manipulate a terminal.
+/// Replaces control characters, which could manipulate a terminal.
 pub fn plain(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }

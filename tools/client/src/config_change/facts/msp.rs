@@ -1,6 +1,6 @@
 //! An organisation's MSP.
 //!
-//! Each certificate is an entry of its own, so that an added authority is one added line.
+//! Each certificate is a separate entry, so that adding a CA adds one line.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -57,7 +57,7 @@ fn listed(label: &str, entries: &[Bytes], describe: impl Fn(&[u8]) -> String) ->
 /// The organizational units that certificates use for roles.
 fn roles(units: Option<&FabricNodeOUs>) -> Vec<Fact> {
     let Some(units) = units.filter(|units| units.enable) else {
-        return vec![Fact::new("roles", "not told by certificates")];
+        return vec![Fact::new("roles", "not defined by certificates")];
     };
     let roles = [
         ("client", &units.client_ou_identifier),

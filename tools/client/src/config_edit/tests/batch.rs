@@ -31,7 +31,7 @@ fn batch_limits_and_timeout_are_two_values() {
 }
 
 #[test]
-fn the_same_again_is_no_change() {
+fn unchanged_batch_settings_produce_no_update() {
     let size = BatchChange {
         max_message_count: Some(10),
         timeout: Some(Duration::from_millis(500)),
@@ -49,7 +49,7 @@ fn the_same_again_is_no_change() {
 }
 
 #[test]
-fn a_batch_timeout_of_nothing_is_refused() {
+fn zero_batch_timeout_is_rejected() {
     let change = BatchChange {
         timeout: Some(Duration::ZERO),
         ..BatchChange::default()

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn consenters_change_the_consensus_type_alone() {
+fn consenter_edits_change_only_consensus_type() {
     let certificates = TlsCertificates {
         client: orderer_tls("o4"),
         server: orderer_tls("o4"),
@@ -48,7 +48,7 @@ fn o3_of(config: &Config) -> Address {
 }
 
 #[test]
-fn consenters_are_told_apart_by_address_and_certificate() {
+fn duplicate_consenter_address_or_certificate_is_rejected() {
     let (o3, new) = (o3_of(&config()), address("o9:1"));
     let own = |name: &str| TlsCertificates {
         client: orderer_tls(name),
@@ -74,7 +74,7 @@ fn consenters_are_told_apart_by_address_and_certificate() {
 }
 
 #[test]
-fn a_change_of_bft_consenters_changes_the_quorum_with_them() {
+fn bft_consenter_change_updates_quorum() {
     let four = || bundle("bft-four").config().clone();
     let node = |name: &str| format!("ordererOrganizations/ord.vec.test/orderers/{name}.ord.vec.test");
     let enrolled = |name: &str| bft_consenter::Enrolment {
@@ -104,17 +104,19 @@ fn a_change_of_bft_consenters_changes_the_quorum_with_them() {
     assert_eq!(sorted_delta(again), both);
     let taken = bft_consenter::add(three.clone(), &new, &tls, &enrolled("o1")).unwrap_err();
     assert!(
-        taken.to_string().ends_with("o1.ord.vec.test:7051 has it already"),
+        taken
+            .to_string()
+            .ends_with("already used by consenter o1.ord.vec.test:7051"),
         "{taken}"
     );
     let missing = add_consenter(three, &new, &tls).unwrap_err();
-    assert!(missing.to_string().ends_with("it is missing"), "{missing}");
+    assert!(missing.to_string().ends_with("not provided"), "{missing}");
     let raft = bft_consenter::add(config(), &new, &tls, &enrolled("o1")).unwrap_err();
     assert!(matches!(raft, EditError::NotBft { .. }), "{raft}");
 }
 
 #[test]
-fn a_raft_channel_moves_to_bft_with_the_same_consenters() {
+fn migration_to_bft_keeps_consenters() {
     let enrolled = |name: &str| {
         let certificate = format!("{name}.ord.vec.test/msp/signcerts/{name}.ord.vec.test-cert.pem");
         bft_consenter::Enrolment {
@@ -142,7 +144,7 @@ fn a_raft_channel_moves_to_bft_with_the_same_consenters() {
         ]
     );
     let missing = bft_consenter::move_to_bft(config(), &given[..2]).unwrap_err();
-    assert!(missing.to_string().ends_with("it is missing"), "{missing}");
+    assert!(missing.to_string().ends_with("not provided"), "{missing}");
     let mut strangers = given.clone();
     strangers.push((address("o9.ord.vec.test:7050"), enrolled("o1")));
     let stranger = bft_consenter::move_to_bft(config(), &strangers).unwrap_err();
@@ -152,7 +154,7 @@ fn a_raft_channel_moves_to_bft_with_the_same_consenters() {
 }
 
 #[test]
-fn a_new_node_orders_with_the_others_and_is_an_endpoint_whatever_the_consensus_type() {
+fn added_node_becomes_consenter_and_endpoint() {
     let new = address("o5.ord.vec.test:7050");
     let tls = TlsCertificates {
         client: orderer_tls("o5"),
@@ -180,7 +182,7 @@ fn a_new_node_orders_with_the_others_and_is_an_endpoint_whatever_the_consensus_t
 }
 
 #[test]
-fn the_last_consenter_stays() {
+fn last_consenter_cannot_be_removed() {
     let one = bundle("raft-one").config().clone();
     let first = consenters(&one)[0].clone();
     let error = remove_consenter(one, &address(&format!("{}:{}", first.host, first.port))).unwrap_err();

@@ -17,7 +17,7 @@ fn consensus(channel: &str, config: &Config) -> Bytes {
 }
 
 #[test]
-fn every_option_of_bft_can_be_changed_by_its_name() {
+fn every_bft_option_can_be_set_by_name() {
     let bft = [
         ("request_batch_max_count", "90"),
         ("request_batch_max_bytes", "9000000"),
@@ -70,7 +70,7 @@ fn every_option_of_bft_can_be_changed_by_its_name() {
 }
 
 #[test]
-fn every_option_of_raft_can_be_changed_by_its_name() {
+fn every_raft_option_can_be_set_by_name() {
     let raft = [
         ("TickInterval", "400ms"),
         ("election_tick", "12"),
@@ -87,7 +87,7 @@ fn every_option_of_raft_can_be_changed_by_its_name() {
     );
 }
 
-/// A channel with one orderer alone.
+/// Returns the config of a solo channel.
 fn solo() -> Config {
     let mut config = config();
     let consensus = ConsensusType {
@@ -100,13 +100,13 @@ fn solo() -> Config {
 }
 
 #[test]
-fn an_option_that_does_not_exist_or_cannot_have_its_value_is_refused_with_the_reason() {
+fn unknown_option_or_invalid_value_is_rejected() {
     let bft = || bundle("bft-four").config().clone();
     for (config, option, reason) in [
         (
             bft(),
             ("leader_hartbeat_count", "9"),
-            "there are collect_timeout, decisions_per_leader,",
+            "the options are collect_timeout, decisions_per_leader,",
         ),
         (bft(), ("collect_timeout", "3"), "CollectTimeout"),
         (bft(), ("request_pool_size", "many"), "request_pool_size"),

@@ -13,7 +13,7 @@ fn org3(part: Part) -> protos::wire::common::ConfigGroup {
 }
 
 #[test]
-fn a_new_organisation_is_a_new_member_of_its_group() {
+fn added_organisation_joins_its_group() {
     let edited = add_organisation(config(), Part::Application, "Org3", org3(Part::Application));
     let found = delta_three(edited);
     assert_eq!(found[0], "group /Channel/Application version 1");
@@ -32,16 +32,16 @@ fn a_new_organisation_is_a_new_member_of_its_group() {
 }
 
 #[test]
-fn an_organisation_has_a_free_and_legal_name() {
+fn duplicate_or_invalid_organisation_name_is_rejected() {
     let group = || org3(Part::Application);
     let taken = add_organisation(config(), Part::Application, "Org1", group()).unwrap_err();
-    assert_eq!(taken.to_string(), "/Channel/Application/Org1 exists already");
+    assert_eq!(taken.to_string(), "/Channel/Application/Org1 already exists");
     let illegal = add_organisation(config(), Part::Application, "Org 3", group()).unwrap_err();
     assert!(matches!(illegal, EditError::Name { .. }), "{illegal}");
 }
 
 #[test]
-fn a_removed_organisation_is_one_member_less() {
+fn removing_organisation_changes_only_its_group() {
     let edited = remove_organisation(config(), Part::Application, "Org2");
     assert_eq!(delta_three(edited), ["group /Channel/Application version 1"]);
     let error = remove_organisation(config(), Part::Application, "Org9").unwrap_err();
@@ -56,7 +56,7 @@ fn a_removed_organisation_is_one_member_less() {
 }
 
 #[test]
-fn the_consenters_of_a_bft_organisation_go_first() {
+fn organisation_with_bft_consenters_cannot_be_removed() {
     let bft = bundle("bft-four").config().clone();
     let bft = add_organisation(bft, Part::Orderer, "Org3", org3(Part::Orderer)).unwrap();
     let error = remove_organisation(bft, Part::Orderer, "OrdererOrg").unwrap_err();
@@ -90,7 +90,7 @@ fn anchor_peers_and_endpoints_are_one_value_each() {
 }
 
 #[test]
-fn new_authorities_replace_the_old_and_lists_stay() {
+fn replacing_cas_keeps_revocation_lists() {
     let mut settings = MspFolder::read(&org_folder("org1"), "Org1MSP").unwrap().settings;
     settings.tls_root_certs.clear();
     let edited = set_msp(bundle("raft-one-crl").config().clone(), "Org1", &settings).unwrap();
@@ -119,7 +119,7 @@ fn fields(config: &Config, org: &str) -> Fields {
 }
 
 #[test]
-fn a_revocation_list_counts_only_for_who_made_it() {
+fn revocation_list_of_another_ca_is_rejected() {
     let folder = vectors().join("crypto/extra/org1-msp-crl");
     let list = MspFolder::read(&folder, "Org1MSP")
         .unwrap()

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn policies_anywhere_in_the_tree() {
+fn policies_can_be_set_at_any_depth() {
     let rule = parse_policy("Signature", "OR('Org1MSP.admin')").unwrap();
     let edited = set_policy(config(), "/Channel/Application/Org1/Endorsement", rule.clone());
     assert_eq!(
@@ -43,7 +43,7 @@ fn policies_anywhere_in_the_tree() {
 }
 
 #[test]
-fn access_lists_come_and_go() {
+fn acls_can_be_added_and_removed() {
     let edited = set_acl(config(), "peer/Propose", Some("/Channel/Application/Readers")).unwrap();
     let found = delta_three(Ok(edited.clone()));
     assert!(
@@ -61,7 +61,7 @@ fn access_lists_come_and_go() {
 }
 
 #[test]
-fn capabilities_of_each_group() {
+fn capabilities_can_be_set_for_each_group() {
     let names = |name: &str| BTreeSet::from([name.to_owned()]);
     let cases = [
         (
@@ -89,13 +89,13 @@ fn capabilities_of_each_group() {
 }
 
 #[test]
-fn an_unknown_capability_is_named_with_its_place() {
+fn unknown_capability_error_includes_path() {
     let names = BTreeSet::from(["V9_9".to_owned()]);
     let of = |group| set_capabilities(config(), group, &names);
     let error = of(CapabilityGroup::Channel).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "/Channel/Capabilities: capability V9_9 is not known here"
+        "/Channel/Capabilities: unknown capability V9_9"
     );
     of(CapabilityGroup::Orderer).unwrap_err();
     of(CapabilityGroup::Application).unwrap();
@@ -112,7 +112,7 @@ fn maintenance_is_a_state_of_the_consensus_type() {
 }
 
 #[test]
-fn a_config_without_groups_names_what_is_missing() {
+fn missing_group_is_named_in_error() {
     let empty = Config::default();
     let error = set_maintenance(empty, true).unwrap_err();
     assert_eq!(error.to_string(), "/Channel: this group does not exist");

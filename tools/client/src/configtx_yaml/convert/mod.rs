@@ -23,7 +23,7 @@ use crate::msp_folder::{MspFolder, read_idemix};
 pub(super) struct Converter<'a> {
     /// The folder of configtx.yaml.
     folder: &'a Path,
-    /// Problems that an operator should know, but that are not errors.
+    /// Non-fatal problems to report to the operator.
     pub(super) warnings: Vec<String>,
 }
 
@@ -38,8 +38,9 @@ impl<'a> Converter<'a> {
     pub(super) fn profile(&mut self, section: &Profile) -> Result<genesis::Profile, Fault> {
         let Some(orderer) = &section.orderer else {
             return Err(section.at.wrong(
-                "a genesis block needs the section Orderer. Without it, this is a profile for the channel creation \
-                 transactions that went with the system channel: add the section, with the orderer organisations",
+                "a genesis block needs the section Orderer. Without it, this is a profile for the channel \
+                 creation transactions of the former system channel: add the section, with the orderer \
+                 organisations",
             ));
         };
         Ok(genesis::Profile {
@@ -88,7 +89,7 @@ impl<'a> Converter<'a> {
                 let at = section.at.key("SkipAsForeign");
                 let name = &section.name.text;
                 return Err(at.wrong(format!(
-                    "organisation {name} is described by others, and a genesis block needs all of it"
+                    "organisation {name} is marked as foreign, but a genesis block needs its full definition"
                 )));
             }
             self.organization(section)

@@ -22,7 +22,7 @@ enum Kind<'a> {
     Bft(&'a [BftConsenter]),
 }
 
-/// Checks that type, consenters and options fit together, without reading files.
+/// Checks that type, consenters and options are consistent, without reading files.
 pub(in crate::configtx_yaml) fn check_orderer(section: &Orderer) -> Result<(), Fault> {
     kind(section).map(|_| ())
 }
@@ -39,7 +39,7 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
                 section
                     .at
                     .key("EtcdRaft")
-                    .wrong("etcdraft needs at least one of Consenters")
+                    .wrong("etcdraft needs at least one entry in Consenters")
             };
             let raft = raft.ok_or_else(missing)?;
             raft.consenters.iter().try_for_each(check_raft_member)?;

@@ -1,11 +1,11 @@
-//! Keys that nobody reads. The reference tool passes over them without a word, and identities come out wrong; here each
-//! is named, with the key that was probably meant.
+//! Warns about unknown keys. cryptogen ignores them silently, which produces wrong identities; here each is reported
+//! with the key that was probably meant.
 
 use ::yaml::typo::nearest;
 
 use crate::yaml::{Cursor, Value, YamlError};
 
-/// A map of the file: its keys, and those that hold further sections or lists of them.
+/// A map in the file: its keys, and the keys that contain nested sections or lists of sections.
 struct Section {
     keys: &'static [&'static str],
     below: &'static [(&'static str, &'static Section)],
@@ -56,7 +56,8 @@ const USERS: Section = Section {
     below: &[],
 };
 
-/// A line for each key without effect. At the top, where anchors may have any name, only for what looks like a mistake.
+/// Returns a warning for each ignored key. At the top level, where anchors may have any name, only likely typos are
+/// reported.
 pub(super) fn without_effect(root: &Cursor<'_>) -> Result<Vec<String>, YamlError> {
     let mut warnings = Vec::new();
     for (key, cursor) in root.entries()? {
@@ -69,7 +70,7 @@ pub(super) fn without_effect(root: &Cursor<'_>) -> Result<Vec<String>, YamlError
 }
 
 impl Section {
-    /// Looks through a map of this kind, or a list of such maps.
+    /// Checks a map of this kind, or a list of such maps.
     fn check(&self, cursor: &Cursor<'_>, warnings: &mut Vec<String>) -> Result<(), YamlError> {
         if let Value::List(_) = cursor.node().value {
             let elements = cursor.elements()?;
@@ -94,7 +95,7 @@ impl Section {
         found.map(|(_, section)| *section)
     }
 
-    /// What to write instead: a key that looks the same, or this key one level further down.
+    /// Suggests a correction: a similar key, or the same key one level down.
     fn meant(&self, key: &str) -> Option<String> {
         if let Some(known) = nearest(key, self.keys.iter().copied()) {
             return Some(format!("did you mean {known}?"));
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn mistyped_and_misplaced_keys_are_named_with_what_was_meant() {
+    fn mistyped_and_misplaced_keys_get_suggestions() {
         let text = "PeerOrgs:\n  - Domain: d.test\n    EnableNodeOus: true\n    Count: 2\n    Specs:\n      - hostname: a\n    \
                     Templates:\n      Count: 1\n    Users: {Number: 3}\nOrderersOrgs: []\n";
         assert_eq!(
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_as_it_should_be_needs_no_warning() {
+    fn valid_file_produces_no_warnings() {
         assert_eq!(warnings(BUILT_IN), Vec::<String>::new());
         let anchors = "common: &C {EnableNodeOUs: true}\nPeerOrgs: [{<<: *C, Domain: a, CA: , Users: ~}]\n";
         assert_eq!(warnings(anchors), Vec::<String>::new());

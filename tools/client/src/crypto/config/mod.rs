@@ -17,7 +17,7 @@ use node::NodeEntry;
 
 /// The built-in `crypto-config.yaml`, with an orderer organisation, two peer organisations, and comments.
 pub const TEMPLATE: &str = include_str!("template.yaml");
-/// Its name in errors.
+/// Name of the template in error messages.
 const TEMPLATE_NAME: &str = "(built-in template)";
 /// Limit for a count: each node or user takes about 10 KiB of memory until all are written.
 pub const COUNT_MAX: i64 = 100_000;
@@ -65,7 +65,7 @@ fn organisations(document: &Document) -> Result<Vec<OrgSpec>, YamlError> {
                 .iter()
                 .any(|other| other.kind == kind && other.domain == org.domain)
             {
-                return Err(cursor.wrong(format!("a second organisation of the domain {:?}", org.domain)));
+                return Err(cursor.wrong(format!("duplicate organisation with the domain {:?}", org.domain)));
             }
             orgs.push(org);
         }
@@ -96,7 +96,7 @@ fn organisation(cursor: &Cursor<'_>, kind: OrgKind) -> Result<OrgSpec, YamlError
         ca: authority(cursor, &domain)?,
         nodes,
         users: users(cursor, kind, &domain)?,
-        // As cryptogen does, whatever type the others have.
+        // Always P-256, as in cryptogen, regardless of the other key types.
         admin_key: KeyType::P256,
         domain,
     })
@@ -115,7 +115,7 @@ fn authority(org: &Cursor<'_>, domain: &str) -> Result<CaSpec, YamlError> {
     let part =
         |key, default: String| text(&cursor, key).map(|text| if text.is_empty() { default } else { text });
     Ok(CaSpec {
-        key: entry.key(&format!("the authorities of {domain}"))?,
+        key: entry.key(&format!("the CAs of {domain}"))?,
         common_name,
         subject: SubjectSpec {
             country: part("Country", default.country)?,
@@ -155,7 +155,7 @@ fn key(algorithm: Option<&Cursor<'_>>, whose: &str) -> Result<KeyType, YamlError
         "" | "ecdsa" => Ok(KeyType::P256),
         "ed25519" => Ok(KeyType::Ed25519),
         other => Err(cursor.wrong(format!(
-            "{whose} cannot have keys of kind {other:?}; ecdsa or ed25519, in lower case"
+            "{whose} cannot have keys of type {other:?}; use ecdsa or ed25519, in lower case"
         ))),
     }
 }
@@ -200,7 +200,7 @@ fn elements<'a>(cursor: &Cursor<'a>, key: &str) -> Result<Vec<Cursor<'a>>, YamlE
 /// Domains and common names become names of folders and files.
 fn check_file_name(cursor: &Cursor<'_>, name: &str) -> Result<(), YamlError> {
     if matches!(name, "" | "." | "..") || name.contains(['/', '\0']) {
-        return Err(cursor.wrong(format!("the name {name:?} cannot be that of a folder")));
+        return Err(cursor.wrong(format!("{name:?} is not a valid folder name")));
     }
     Ok(())
 }

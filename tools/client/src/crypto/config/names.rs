@@ -8,7 +8,7 @@ pub(super) fn expand(template: &str, variables: &[(&str, &str)]) -> Result<Strin
     while let Some((before, after)) = rest.split_once("{{") {
         let (action, behind) = after
             .split_once("}}")
-            .ok_or_else(|| format!("{template:?} opens {{{{ and does not close it"))?;
+            .ok_or_else(|| format!("{template:?} has an unclosed {{{{"))?;
         out.push_str(before);
         out.push_str(value(action.trim(), variables)?);
         rest = behind;
@@ -25,7 +25,10 @@ fn value<'a>(action: &str, variables: &[(&str, &'a str)]) -> Result<&'a str, Str
             .iter()
             .map(|(name, _)| format!("{{{{.{name}}}}}"))
             .collect();
-        format!("{{{{{action}}}}} is unknown here; known are {}", known.join(", "))
+        format!(
+            "unknown variable {{{{{action}}}}}; the variables are {}",
+            known.join(", ")
+        )
     })
 }
 
@@ -36,7 +39,7 @@ mod tests {
     const VARIABLES: &[(&str, &str)] = &[("Hostname", "h"), ("Domain", "d.test")];
 
     #[test]
-    fn variables_are_replaced_with_and_without_blanks() {
+    fn variables_expand_with_and_without_spaces() {
         for (template, name) in [
             ("{{.Hostname}}.{{ .Domain }}", "h.d.test"),
             ("plain", "plain"),
@@ -48,10 +51,10 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_in_braces_is_refused_by_name() {
+    fn unknown_template_action_is_rejected() {
         assert_eq!(
             expand("x{{.Foo}}", VARIABLES).unwrap_err(),
-            "{{.Foo}} is unknown here; known are {{.Hostname}}, {{.Domain}}"
+            "unknown variable {{.Foo}}; the variables are {{.Hostname}}, {{.Domain}}"
         );
         for template in [
             "{{Hostname}}",

@@ -20,7 +20,7 @@ fn names(org: &OrgSpec) -> Vec<&str> {
 }
 
 #[test]
-fn nothing_asked_for_is_nothing_made() {
+fn empty_config_has_no_organisations() {
     for text in [
         "",
         "{}",
@@ -34,7 +34,7 @@ fn nothing_asked_for_is_nothing_made() {
 }
 
 #[test]
-fn peer_organisations_come_first_in_the_order_of_the_file() {
+fn peer_organisations_come_first_in_file_order() {
     let text =
         "OrdererOrgs: [{Domain: o}]\nPeerOrgs: [{Domain: b}, {Domain: a}]\n---\nPeerOrgs: [{Domain: z}]\n";
     let domains: Vec<_> = orgs(text).unwrap().into_iter().map(|org| org.domain).collect();
@@ -56,7 +56,7 @@ fn defaults_are_p256_without_roles_and_the_usual_names() {
 }
 
 #[test]
-fn specs_stand_before_template_nodes_and_indexes_may_be_negative() {
+fn specs_precede_template_nodes_with_negative_start() {
     let org = peer_org(
         "Template: {Count: 2, Start: -1, CommonName: x, Country: [1]}, Specs: [{Hostname: s}, {CommonName: 7}]",
     );
@@ -66,7 +66,7 @@ fn specs_stand_before_template_nodes_and_indexes_may_be_negative() {
 }
 
 #[test]
-fn names_are_made_of_each_other() {
+fn name_templates_refer_to_other_names() {
     let org = peer_org(
         "Specs: [{Hostname: h, CommonName: \"{{.Hostname}}-x.{{.Domain}}\", SANS: [\"{{.CommonName}}\", 10.0.0.1]}]",
     );
@@ -77,7 +77,7 @@ fn names_are_made_of_each_other() {
 }
 
 #[test]
-fn an_authority_has_names_a_place_and_a_kind_of_key() {
+fn ca_section_sets_name_location_and_key_type() {
     let org = peer_org(
         "CA: {Hostname: root, Country: CH, Locality: '', PostalCode: 8000, PublicKeyAlgorithm: ed25519}",
     );
@@ -101,7 +101,7 @@ fn the_admin_keeps_p256_and_orderer_organisations_have_no_users() {
 }
 
 #[test]
-fn bools_and_numbers_take_the_forms_of_yaml() {
+fn bools_and_numbers_accept_yaml_notations() {
     for (text, on) in [
         ("yes", true),
         ("on", true),
@@ -126,7 +126,7 @@ fn anchors_and_merge_keys_work() {
 }
 
 #[test]
-fn mistakes_are_refused_with_line_key_and_what_would_do() {
+fn errors_name_line_key_and_valid_values() {
     for (text, refused) in [
         (
             "Template: {Count: many}",
@@ -138,18 +138,18 @@ fn mistakes_are_refused_with_line_key_and_what_would_do() {
         ),
         (
             "Template: {Count: 1, Hostname: '{{.Foo}}'}",
-            "c.yaml:3: PeerOrgs[0].Template.Hostname: {{.Foo}} is unknown here; known are {{.Prefix}}, {{.Index}}, \
+            "c.yaml:3: PeerOrgs[0].Template.Hostname: unknown variable {{.Foo}}; the variables are {{.Prefix}}, {{.Index}}, \
              {{.Domain}}",
         ),
         (
             "Specs: [{Hostname: a, SANS: [b, '{{.Index}}']}]",
-            "c.yaml:3: PeerOrgs[0].Specs[0].SANS[1]: {{.Index}} is unknown here; known are {{.Hostname}}, {{.Domain}}, \
+            "c.yaml:3: PeerOrgs[0].Specs[0].SANS[1]: unknown variable {{.Index}}; the variables are {{.Hostname}}, {{.Domain}}, \
              {{.CommonName}}",
         ),
         (
             "CA: {PublicKeyAlgorithm: rsa}",
-            "c.yaml:3: PeerOrgs[0].CA.PublicKeyAlgorithm: the authorities of d.test cannot have keys of kind \"rsa\"; \
-             ecdsa or ed25519, in lower case",
+            "c.yaml:3: PeerOrgs[0].CA.PublicKeyAlgorithm: the CAs of d.test cannot have keys of type \"rsa\"; \
+             use ecdsa or ed25519, in lower case",
         ),
         (
             "Specs: [~]",
@@ -169,7 +169,7 @@ fn mistakes_are_refused_with_line_key_and_what_would_do() {
         ),
         (
             "Specs: [{CommonName: ../../etc}]",
-            "c.yaml:3: PeerOrgs[0].Specs[0].CommonName: the name \"../../etc\" cannot be that of a folder",
+            "c.yaml:3: PeerOrgs[0].Specs[0].CommonName: \"../../etc\" is not a valid folder name",
         ),
         (
             "Domain: e.test",
@@ -182,13 +182,13 @@ fn mistakes_are_refused_with_line_key_and_what_would_do() {
         .unwrap_err()
         .to_string();
     assert!(
-        twice.starts_with("c.yaml:1: PeerOrgs[1]: a second organisation"),
+        twice.starts_with("c.yaml:1: PeerOrgs[1]: duplicate organisation"),
         "{twice}"
     );
 }
 
 #[test]
-fn the_template_makes_three_organisations() {
+fn template_defines_three_organisations() {
     let orgs = template().unwrap();
     let shape: Vec<_> = orgs
         .iter()
@@ -206,7 +206,7 @@ fn the_template_makes_three_organisations() {
 }
 
 #[test]
-fn what_the_template_shows_as_comments_is_taken_when_written() {
+fn commented_template_settings_are_valid() {
     let is_setting = |line: &str| {
         let text = line.trim_start().strip_prefix("# ").unwrap_or_default();
         text.trim_start().starts_with("- ")

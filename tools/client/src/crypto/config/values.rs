@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_come_in_the_forms_of_yaml() {
+    fn counts_accept_yaml_notations() {
         for (text, number) in [
             ("0", 0),
             ("12", 12),

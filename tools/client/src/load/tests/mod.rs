@@ -14,7 +14,7 @@ async fn run_against(faults: Faults) -> LoadReport {
     run(&spec(address), &Arc::default()).await.unwrap()
 }
 
-/// For faults after which the run waits for something that never comes.
+/// Runs with a short timeout, for faults that make the run wait indefinitely.
 async fn run_impatiently(faults: Faults) -> LoadReport {
     let (_orderer, address) = FakeOrderer::start(faults, 3, None).await;
     let spec = LoadSpec {
@@ -35,7 +35,7 @@ fn spec(address: std::net::SocketAddr) -> LoadSpec {
 }
 
 #[tokio::test]
-async fn a_node_that_keeps_its_promises_passes() {
+async fn correct_node_passes() {
     let report = run_against(Faults::default()).await;
     assert!(report.ok, "{report}");
     assert_eq!(
@@ -53,7 +53,7 @@ async fn a_node_that_keeps_its_promises_passes() {
 }
 
 #[test]
-fn latencies_are_told_in_milliseconds() {
+fn latencies_are_reported_in_milliseconds() {
     let times = (1..=100).map(Duration::from_millis);
     let latency = Latency::of(times);
     for (got, expected) in [
@@ -67,7 +67,7 @@ fn latencies_are_told_in_milliseconds() {
 }
 
 #[tokio::test]
-async fn a_lost_acknowledged_envelope_is_found_out() {
+async fn lost_acknowledged_envelope_is_detected() {
     let faults = Faults {
         lose: Some(40),
         ..Faults::default()
@@ -78,7 +78,7 @@ async fn a_lost_acknowledged_envelope_is_found_out() {
 }
 
 #[tokio::test]
-async fn an_envelope_ordered_twice_is_found_out() {
+async fn duplicated_envelope_is_detected() {
     // The last envelope, whose second copy is in the newest block.
     let faults = Faults {
         duplicate: Some(100),
@@ -90,7 +90,7 @@ async fn an_envelope_ordered_twice_is_found_out() {
 }
 
 #[tokio::test]
-async fn a_refusal_fails_the_run_but_breaks_no_promise() {
+async fn refusal_fails_run_without_missing_envelopes() {
     let faults = Faults {
         refuse_at: Some(10),
         ..Faults::default()
@@ -132,7 +132,7 @@ async fn two_orderers(faults: Faults) -> (Arc<FakeOrderer>, LoadSpec) {
 }
 
 #[tokio::test]
-async fn a_stream_goes_on_at_another_orderer_and_sends_nothing_twice() {
+async fn stream_fails_over_without_duplicates() {
     let faults = Faults {
         break_at: Some(10),
         ..Faults::default()
@@ -147,7 +147,7 @@ async fn a_stream_goes_on_at_another_orderer_and_sends_nothing_twice() {
 }
 
 #[tokio::test]
-async fn what_a_lost_orderer_left_in_no_block_is_sent_again() {
+async fn envelopes_lost_with_orderer_are_resent() {
     let faults = Faults {
         break_at: Some(10),
         ..Faults::default()
@@ -176,7 +176,7 @@ async fn what_a_lost_orderer_left_in_no_block_is_sent_again() {
 }
 
 #[tokio::test]
-async fn what_was_turned_away_for_now_is_sent_again_unless_its_outcome_is_unknown() {
+async fn temporary_refusal_is_resent_unless_outcome_unknown() {
     for (text, resent) in [("no Raft leader: as asked", 1), ("outcome unknown: as asked", 0)] {
         let faults = Faults {
             refuse_at: Some(10),
@@ -195,7 +195,7 @@ async fn what_was_turned_away_for_now_is_sent_again_unless_its_outcome_is_unknow
 }
 
 #[tokio::test]
-async fn a_ledger_that_lacks_an_acknowledged_envelope_or_has_one_twice_is_found_out() {
+async fn ledger_count_detects_missing_and_duplicate_envelopes() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 3, None).await;
     let mut load = Load::prepare(&spec(address), &Arc::default(), None)
         .await
@@ -247,7 +247,7 @@ async fn without_a_rate_latency_counts_from_sending() {
 }
 
 #[tokio::test]
-async fn a_rate_is_kept() {
+async fn rate_limit_is_respected() {
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     let spec = LoadSpec {
         rate: Some(500),
@@ -261,7 +261,7 @@ async fn a_rate_is_kept() {
 }
 
 #[tokio::test]
-async fn a_node_that_never_answers_is_given_up() {
+async fn unresponsive_node_times_out() {
     let faults = Faults {
         silent_from: Some(5),
         ..Faults::default()
@@ -273,7 +273,7 @@ async fn a_node_that_never_answers_is_given_up() {
 }
 
 #[tokio::test]
-async fn answers_to_nothing_are_a_failure() {
+async fn unsolicited_responses_fail_the_run() {
     let faults = Faults {
         answer_twice: true,
         ..Faults::default()
@@ -284,7 +284,7 @@ async fn answers_to_nothing_are_a_failure() {
 }
 
 #[tokio::test]
-async fn a_run_that_is_stopped_reports_what_was_done() {
+async fn stopped_run_reports_partial_results() {
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     let spec = LoadSpec {
         envelopes: 1000,
@@ -310,7 +310,7 @@ async fn a_run_that_is_stopped_reports_what_was_done() {
 }
 
 #[tokio::test]
-async fn a_run_that_is_stopped_before_it_sends_is_told_so() {
+async fn run_stopped_before_sending_reports_interruption() {
     let progress = Arc::new(Progress::default());
     progress.stop();
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
@@ -336,7 +336,7 @@ async fn every_channel_is_followed_and_every_identity_signs() {
 }
 
 #[tokio::test]
-async fn more_than_memory_should_hold_is_refused_before_anything_is_signed() {
+async fn oversized_load_is_rejected_before_signing() {
     let (_orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     let spec = LoadSpec {
         envelopes: 100_000_000,
@@ -350,7 +350,7 @@ async fn more_than_memory_should_hold_is_refused_before_anything_is_signed() {
 }
 
 #[test]
-fn memory_is_what_the_envelopes_take_and_some_bookkeeping() {
+fn memory_estimate_covers_envelopes_and_overhead() {
     let spec = |payload_bytes| LoadSpec {
         envelopes: 1000,
         payload_bytes,

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn each_envelope_has_a_stream_of_its_own_where_that_is_asked_for() {
+async fn one_by_one_opens_stream_per_envelope() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 3, None).await;
     let spec = LoadSpec {
         one_by_one: true,
@@ -18,7 +18,7 @@ async fn each_envelope_has_a_stream_of_its_own_where_that_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_refusal_ends_the_part_of_its_connection_where_each_envelope_has_a_stream() {
+async fn one_by_one_refusal_stops_its_connection() {
     let faults = Faults {
         refuse_at: Some(0),
         ..Faults::default()
