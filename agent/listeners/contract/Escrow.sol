@@ -1,36 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity 0.8.39;
 
-/// Ether that accounts of an ordering channel have on it.
+/// Holds the Ether that backs an asset on an ordering channel.
 ///
-/// A deposit here is credited there. What an account redeems there is paid here, once voters of the channel with two thirds
-/// of the power have signed for it. There is no owner, and no other way to move money or to change the code.
+/// Deposits are credited on the channel. A redemption on the channel is paid out here once voters with two thirds of the
+/// power have signed it. There is no owner, and no other way to move money or to change the code.
 contract Escrow {
     struct Voter {
         address key;
         uint64 power;
     }
 
-    /// Wei in an amount of 1. The channel counts in this unit.
+    /// Wei per unit of the asset on the channel.
     uint256 public constant UNIT = 1 gwei;
-    /// Tag of the channel that credits the deposits. Zero: one whose signatures name no channel.
+    /// Tag of the channel that credits the deposits. Zero if its signatures do not identify a channel.
     bytes32 public immutable channel;
-    /// What signatures are for.
+    /// Domain separators of the signatures.
     bytes32 private immutable RELEASE;
     bytes32 private immutable VOTERS;
-    /// What a receiver may use up, so that it cannot make the payment expensive for whoever has brought it.
+    /// Gas limit for a receiver, so that it cannot make the payment expensive for the submitter.
     uint256 private constant RECEIVER_GAS = 50_000;
-    /// Above it lies the second form of every signature.
+    /// Upper bound for s, which excludes malleated signatures.
     uint256 private constant HALF_ORDER = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0;
 
-    /// Number of the list of voters in force.
+    /// Number of the current voter list.
     uint256 public votersNumber;
-    /// Sum of their power.
+    /// Total power of the current voters.
     uint256 public totalPower;
     mapping(address key => uint256) public power;
     Voter[] private list;
 
-    /// Redemptions, by number, that are done with.
+    /// Completed redemptions, by number.
     mapping(uint256 number => bool) public isReleased;
     /// Wei that a receiver has refused and can still collect.
     mapping(address receiver => uint256) public owed;
@@ -57,7 +57,7 @@ contract Escrow {
         replaceVoters(voters);
     }
 
-    /// Gives an account on the channel what comes with this call, which must be a multiple of `UNIT`.
+    /// Credits an account on the channel with the value of this call, which must be a multiple of `UNIT`.
     function deposit(bytes32 account) external payable {
         uint256 amount = msg.value / UNIT;
         require(amount > 0 && amount <= type(uint64).max && amount * UNIT == msg.value, WrongAmount());
@@ -65,21 +65,21 @@ contract Escrow {
         emit Deposited(account, uint64(amount));
     }
 
-    /// Pays a redemption. Whoever has the signatures can call it; each number counts once.
+    /// Pays a redemption. Anyone with the signatures can call this. Each number is paid only once.
     function release(uint256 number, address to, uint256 amount, bytes[] calldata signatures) external {
         require(!isReleased[number], AlreadyReleased());
         requireSigned(keccak256(abi.encode(RELEASE, block.chainid, address(this), number, to, amount)), signatures);
         isReleased[number] = true;
         uint256 value = amount * UNIT;
         require(address(this).balance >= value, TooLittleMoney());
-        // The receiver gets all of its share, or whoever brings the signatures could make it refuse.
+        // The receiver must get its full gas allowance, or the submitter could force the payment to fail.
         require(gasleft() >= 2 * RECEIVER_GAS, TooLittleGas());
         (bool isPaid, ) = to.call{value: value, gas: RECEIVER_GAS}("");
         if (!isPaid) owed[to] += value;
         emit Released(number, to, amount, isPaid);
     }
 
-    /// Pays the caller what it has refused before.
+    /// Pays out the funds that the caller previously rejected.
     function collect(address to) external {
         uint256 value = owed[msg.sender];
         owed[msg.sender] = 0;
@@ -87,7 +87,7 @@ contract Escrow {
         require(isPaid, Refused());
     }
 
-    /// Replaces the voters by a newer list, for which the present ones have signed. Their keys stand in ascending order.
+    /// Replaces the voters with a newer list signed by the current voters. Keys must be in ascending order.
     function setVoters(uint256 number, Voter[] calldata voters, bytes[] calldata signatures) external {
         require(number > votersNumber, OldNumber());
         bytes memory packed;
@@ -101,7 +101,7 @@ contract Escrow {
         emit VotersChanged(number);
     }
 
-    /// The voters in force.
+    /// Returns the current voters.
     function getVoters() external view returns (Voter[] memory) {
         return list;
     }
@@ -127,7 +127,7 @@ contract Escrow {
         totalPower = total;
     }
 
-    /// Signatures stand in ascending order of their signers, so that none counts twice. Those of others count nothing.
+    /// Signatures must be sorted by signer, so that none counts twice. Signatures of non-voters add no power.
     function requireSigned(bytes32 digest, bytes[] calldata signatures) private view {
         uint256 signed = 0;
         address last = address(0);
@@ -140,7 +140,7 @@ contract Escrow {
         require(3 * signed >= 2 * totalPower, TooFewSignatures());
     }
 
-    /// The address whose key has made a signature (r, s, v), or 0.
+    /// Returns the signer's address for a signature (r, s, v), or 0.
     function recover(bytes32 digest, bytes calldata signature) private pure returns (address) {
         require(signature.length == 65, BadSignature());
         (bytes32 r, bytes32 s) = (bytes32(signature[:32]), bytes32(signature[32:64]));

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity 0.8.39;
 
-// Receivers that make trouble, for the tests.
+// Misbehaving receivers for the tests.
 
 interface IEscrow {
     function collect(address to) external;
 }
 
-/// Takes no money until it is told to, and then collects once more while it is paid.
+/// Rejects payments until enabled, and then re-enters `collect` while being paid.
 contract Greedy {
     uint256 private left;
 
@@ -30,7 +30,7 @@ contract Burner {
     }
 }
 
-/// Refuses at once where it gets less than it needs.
+/// Reverts immediately if it gets less gas than it needs.
 contract Careful {
     receive() external payable {
         require(gasleft() > 45_000);

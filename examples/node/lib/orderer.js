@@ -184,7 +184,7 @@ class Orderer {
       yield* stream;
     } finally {
       this.#streams.delete(stream);
-      stream.on('error', () => {}); // says that the call was cancelled
+      stream.on('error', () => {}); // reports only that the call was cancelled
       stream.cancel();
     }
   }

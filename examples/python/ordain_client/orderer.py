@@ -152,7 +152,7 @@ class Orderer:
             except ConnectionRefusedError:
                 return True
             except ConnectionResetError:
-                pass  # a listener that closes resets the connections that nobody has accepted
+                pass  # a closing listener resets the connections that it has not accepted
             except OSError:
                 return False
             time.sleep(pause)

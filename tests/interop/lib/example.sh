@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What every program of `examples` must do; to be sourced after check.sh.
+# Checks that every program in `examples` must pass. Source this file after check.sh.
 
 said='' # what the last command printed, as `works` sets it
 crypto=$INTEROP_CRYPTO

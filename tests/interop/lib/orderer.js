@@ -60,7 +60,7 @@ class Stream {
         this.waiting.push(resolve);
       }));
     if (event.message) return event.message;
-    this.received.unshift(event); // the end stays
+    this.received.unshift(event); // later reads also see the end
     return null;
   }
 

@@ -1,5 +1,5 @@
-/* A PKCS#11 library in front of SoftHSM, which stands for a device across a network. A signature takes DELAY_MS, and does
- * not end while FOLDER/hang exists. Calls are noted in FOLDER/calls. */
+/* A PKCS#11 proxy for SoftHSM that simulates a network-attached device. Signing takes DELAY_MS, and blocks while
+ * FOLDER/hang exists. Calls are logged to FOLDER/calls. */
 
 #include <dlfcn.h>
 #include <fcntl.h>
