@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tokio::time::timeout;
 
 /// Timeout for an orderer's response.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An orderer with its height, or an error.
 pub(crate) type Answer = (String, Result<u64, String>);
@@ -34,8 +34,8 @@ pub(crate) fn advice(reason: &str) -> &'static str {
 }
 
 async fn ask(target: Target, signer: EnvelopeSigner) -> Answer {
-    let answer = timeout(ANSWER_TIME_MAX, height(&target, signer)).await;
-    let late = |_| Err(format!("no response within {} s", ANSWER_TIME_MAX.as_secs()));
+    let answer = timeout(RESPONSE_TIMEOUT, height(&target, signer)).await;
+    let late = |_| Err(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()));
     (target.address.to_string(), answer.unwrap_or_else(late))
 }
 

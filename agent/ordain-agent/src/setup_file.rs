@@ -513,7 +513,7 @@ resolution:
 
     #[test]
     fn errors_include_their_location() {
-        for (from, to, told) in [
+        for (from, to, expected) in [
             (
                 "interval: 10s",
                 "interval: 10",
@@ -545,7 +545,7 @@ resolution:
             ),
         ] {
             let error = read(&TEXT.replace(from, to)).unwrap_err().to_string();
-            assert!(error.contains(told), "{to}: {error}");
+            assert!(error.contains(expected), "{to}: {error}");
         }
         assert!(read("").unwrap_err().to_string().contains("is empty"));
     }

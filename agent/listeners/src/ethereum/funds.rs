@@ -38,7 +38,7 @@ impl FundsCheck {
     }
 
     /// Runs the check if it is due. `released` holds the redemptions that the contract has paid up to `block`.
-    pub(crate) async fn look(&mut self, block: u64, released: &RangeSet) {
+    pub(crate) async fn check_if_due(&mut self, block: u64, released: &RangeSet) {
         if Instant::now() < self.next {
             return;
         }

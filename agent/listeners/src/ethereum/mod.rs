@@ -3,7 +3,7 @@
 //! ```text
 //! escrow contract ─► Providers, compared ─► Deposits ─► votes for `credit_account`
 //!        ▲                                     │ which redemptions are paid
-//!        └── whoever has a PayerKey ◄── Redeemer ◄── redemptions, signatures of the voters
+//!        └── agents with a PayerKey ◄── Redeemer ◄── redemptions, signatures of the voters
 //! ```
 //!
 //! | module | contents |
@@ -172,7 +172,7 @@ async fn keep_reading<C: Chain>(
     loop {
         if let Some(block) = deposits.catch_up().await? {
             let released = deposits.seen().borrow().released.clone();
-            funds.look(block, &released).await;
+            funds.check_if_due(block, &released).await;
         }
         sleep(interval).await;
     }

@@ -107,7 +107,7 @@ fn providers(texts: &mut RawSettings<'_>) -> Vec<Provider> {
         ));
     }
     let mut providers: Vec<Provider> = Vec::new();
-    for (place, url) in urls.into_iter().enumerate() {
+    for (index, url) in urls.into_iter().enumerate() {
         match Provider::new(url) {
             // A duplicate provider gets only one vote.
             Some(provider) if providers.iter().any(|known| known.is(&provider)) => {}
@@ -115,7 +115,7 @@ fn providers(texts: &mut RawSettings<'_>) -> Vec<Provider> {
             // The URL is not quoted, since it may contain a secret.
             None => texts.problem(format!(
                 "URL {} of Providers is not a valid http://, https://, ws:// or wss:// URL",
-                place + 1
+                index + 1
             )),
         }
     }

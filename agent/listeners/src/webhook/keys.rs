@@ -24,7 +24,7 @@ pub(super) struct Keys {
     store: Arc<dyn EventStore>,
     most: u64,
     slots: tokio::sync::Mutex<Slots>,
-    under_way: Mutex<BTreeSet<Hash>>,
+    in_flight: Mutex<BTreeSet<Hash>>,
 }
 
 struct Slots {
@@ -40,7 +40,7 @@ pub(super) struct Claim<'a> {
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.keys.under_way.lock().remove(&self.key);
+        self.keys.in_flight.lock().remove(&self.key);
     }
 }
 
@@ -50,10 +50,10 @@ fn record(area: &[u8], name: &[u8]) -> Vec<u8> {
 
 impl Keys {
     pub(super) async fn open(store: Arc<dyn EventStore>) -> Result<Self, EventError> {
-        Self::with_room(store, KEYS_MAX).await
+        Self::with_capacity(store, KEYS_MAX).await
     }
 
-    async fn with_room(store: Arc<dyn EventStore>, most: u64) -> Result<Self, EventError> {
+    async fn with_capacity(store: Arc<dyn EventStore>, most: u64) -> Result<Self, EventError> {
         let next = store.get(NEXT).await?;
         let next = next
             .and_then(|next| next.try_into().ok())
@@ -62,13 +62,13 @@ impl Keys {
             store,
             most,
             slots: tokio::sync::Mutex::new(Slots { next, reserved: next }),
-            under_way: Mutex::default(),
+            in_flight: Mutex::default(),
         })
     }
 
     /// Returns `None` if another request with this key is in flight.
     pub(super) fn claim(&self, key: Hash) -> Option<Claim<'_>> {
-        let is_free = self.under_way.lock().insert(key);
+        let is_free = self.in_flight.lock().insert(key);
         // Created only if the key is free, since dropping it would release the key.
         is_free.then(|| Claim { keys: self, key })
     }
@@ -111,7 +111,7 @@ mod tests {
     use crate::testing::Disk;
 
     async fn open(disk: &Arc<Disk>) -> Keys {
-        Keys::with_room(Arc::<Disk>::clone(disk), 8).await.unwrap()
+        Keys::with_capacity(Arc::<Disk>::clone(disk), 8).await.unwrap()
     }
 
     async fn known(keys: &Keys, numbers: std::ops::Range<u8>) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! The listener `webhook`: the member's other applications report events over HTTP.
 //!
 //! ```text
-//! POST /events ─► rate, room ─► signature ─► key: new? ─► broadcast, durable ─► key kept ─► 200
+//! POST /events ─► rate, capacity ─► signature ─► key: new? ─► broadcast, durable ─► key stored ─► 200
 //! ```
 //!
 //! | module | contents |
@@ -56,12 +56,12 @@ pub const NAME: &str = "webhook";
 /// Maximum request size, enough for a resolution body in base64.
 const BODY_BYTES_MAX: usize = 24 << 10;
 /// Maximum number of concurrent requests. Additional requests are rejected.
-const UNDER_WAY_MAX: usize = 256;
+const IN_FLIGHT_MAX: usize = 256;
 const CONNECTIONS_MAX: usize = 256;
 /// Timeouts for receiving a body and for storing an event.
-const BODY_TIME_MAX: Duration = Duration::from_secs(10);
-const WORK_TIME_MAX: Duration = Duration::from_secs(30);
-const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Shared state of the request handlers.
 struct WebhookServer {
@@ -70,7 +70,7 @@ struct WebhookServer {
     store: Arc<dyn EventStore>,
     keys: Keys,
     rate: Mutex<Rate>,
-    room: Semaphore,
+    capacity: Semaphore,
 }
 
 pub(crate) fn check(settings: &Settings) -> Result<(), ListenError> {
@@ -80,7 +80,7 @@ pub(crate) fn check(settings: &Settings) -> Result<(), ListenError> {
 /// Runs the listener until it is cancelled.
 pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>) -> Result<(), ListenError> {
     let settings = WebhookSettings::read(&service.settings).map_err(failed)?;
-    let acceptor = Acceptor::for_http(settings.tls.as_ref(), HANDSHAKE_TIME_MAX).map_err(failed)?;
+    let acceptor = Acceptor::for_http(settings.tls.as_ref(), HANDSHAKE_TIMEOUT).map_err(failed)?;
     let listen = &settings.listen;
     let busy = |error| {
         ListenError::Failed(format!(
@@ -117,7 +117,7 @@ fn answer(status: StatusCode, body: &serde_json::Value) -> Response {
 }
 
 async fn take(State(server): State<Arc<WebhookServer>>, request: Request) -> Response {
-    match timeout(WORK_TIME_MAX, server.take(request)).await {
+    match timeout(HANDLER_TIMEOUT, server.take(request)).await {
         Ok(Ok(())) => answer(StatusCode::OK, &json!({"status": "kept"})),
         Ok(Err(Refusal(status, why))) => {
             let mut response = answer(status, &json!({"error": why}));
@@ -147,15 +147,15 @@ impl WebhookServer {
             keys: Keys::open(Arc::clone(&store)).await?,
             store,
             rate: Mutex::new(Rate::new(settings.rate, Instant::now())),
-            room: Semaphore::new(UNDER_WAY_MAX),
+            capacity: Semaphore::new(IN_FLIGHT_MAX),
         })
     }
 
     /// Handles a request. Returns when the event is durable.
     async fn take(&self, request: Request) -> Result<(), Refusal> {
-        let Ok(_room) = self.room.try_acquire() else {
+        let Ok(_room) = self.capacity.try_acquire() else {
             let why =
-                format!("{UNDER_WAY_MAX} requests are already in flight; next: send the request again later");
+                format!("{IN_FLIGHT_MAX} requests are already in flight; next: send the request again later");
             return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why));
         };
         let (head, body) = request.into_parts();
@@ -212,10 +212,10 @@ async fn read_body(body: Body) -> Result<bytes::Bytes, Refusal> {
         Refusal(StatusCode::PAYLOAD_TOO_LARGE, why)
     };
     let too_slow = |_| {
-        let why = format!("timed out after {BODY_TIME_MAX:?} waiting for the request body");
+        let why = format!("timed out after {BODY_TIMEOUT:?} waiting for the request body");
         Refusal(StatusCode::REQUEST_TIMEOUT, why)
     };
-    let read = timeout(BODY_TIME_MAX, axum::body::to_bytes(body, BODY_BYTES_MAX)).await;
+    let read = timeout(BODY_TIMEOUT, axum::body::to_bytes(body, BODY_BYTES_MAX)).await;
     read.map_err(too_slow)?.map_err(|_| too_large())
 }
 

@@ -18,7 +18,7 @@ async fn router_on(records: &Arc<Disk>, since: Instant) -> Router {
         keys: Keys::open(Arc::clone(&store)).await.unwrap(),
         store,
         rate: Mutex::new(Rate::new(1000, since)),
-        room: Semaphore::new(UNDER_WAY_MAX),
+        capacity: Semaphore::new(IN_FLIGHT_MAX),
     };
     router(Arc::new(server))
 }

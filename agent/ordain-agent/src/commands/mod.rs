@@ -46,7 +46,7 @@ use crate::api::{AgentClient, RelayClient, VotesClient};
 use crate::config::{Config, Listener};
 
 /// How long to wait for an agent that is not listening yet.
-const START_TIME_MAX: Duration = Duration::from_secs(5);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between connection attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -107,7 +107,7 @@ impl AgentArgs {
     }
 
     async fn urgent_transport(&self) -> Result<Channel, Failure> {
-        let transport = self.open(START_TIME_MAX).await?;
+        let transport = self.open(STARTUP_TIMEOUT).await?;
         freshness::warn_if_stale(&transport, self.channel.as_deref(), Duration::ZERO).await;
         Ok(transport)
     }
@@ -118,7 +118,7 @@ impl AgentArgs {
 
     /// Returns a transport for any service client. Warns if the agent is not current.
     async fn transport(&self) -> Result<Channel, Failure> {
-        let transport = self.open(START_TIME_MAX).await?;
+        let transport = self.open(STARTUP_TIMEOUT).await?;
         freshness::warn_if_stale(
             &transport,
             self.channel.as_deref(),

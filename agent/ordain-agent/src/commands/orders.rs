@@ -104,29 +104,29 @@ pub(super) async fn wait<T>(
     let mut answer = pin!(answer);
     let begin = Instant::now();
     let mut quiet = pin!(sleep(QUIET_TIME));
-    let mut has_told = false;
+    let mut has_reported = false;
     loop {
         tokio::select! {
             answer = &mut answer => return answer.map_err(|status| failure_of_call(status, "statement")),
-            () = &mut quiet, if !has_told => {
+            () = &mut quiet, if !has_reported => {
                 let open = open(&mut api, channel).await.unwrap_or_default();
                 let own = open.iter().find(|order| is_own(order));
                 if own.is_some_and(|own| own.may_be_ordered) && begin.elapsed() < QUIET_TIME_OF_BLOCK {
                     quiet.as_mut().reset(begin + QUIET_TIME_OF_BLOCK);
                     continue;
                 }
-                has_told = true;
-                eprintln!("{}", told(own));
+                has_reported = true;
+                eprintln!("{}", progress_message(own));
             }
             Ok(()) = signal::ctrl_c() => {
                 let own = open(&mut api, channel).await?.into_iter().find(&is_own);
-                return Err(Failure::interrupted(break_off(&mut api, channel, own).await?));
+                return Err(Failure::interrupted(cancel(&mut api, channel, own).await?));
             }
         }
     }
 }
 
-fn told(own: Option<&OpenOrder>) -> String {
+fn progress_message(own: Option<&OpenOrder>) -> String {
     match own {
         Some(own) if own.may_be_ordered => {
             format!("waiting: {}; it can no longer be cancelled", own.waits_for)
@@ -138,7 +138,7 @@ fn told(own: Option<&OpenOrder>) -> String {
 }
 
 /// Tries to cancel the order, and returns a description of the outcome.
-async fn break_off(api: &mut Agent, channel: &str, own: Option<OpenOrder>) -> Result<String, Failure> {
+async fn cancel(api: &mut Agent, channel: &str, own: Option<OpenOrder>) -> Result<String, Failure> {
     let Some(own) = own else {
         return Ok("interrupted before the order was sent; check with ordain-agent statement whether it was executed anyway".to_owned());
     };

@@ -132,9 +132,9 @@ impl Args {
                     window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
                 };
                 let opening = api.open_payment_channel(request);
-                let becomes = "the agent keeps trying: the payment channel opens if the partner signs within 30 s and the \
+                let outcome_hint = "the agent keeps trying: the payment channel opens if the partner signs within 30 s and the \
                      ordering channel accepts it; check with ordain-agent payment list";
-                let answer = waiting.work(opening, becomes).await?;
+                let answer = waiting.work(opening, outcome_hint).await?;
                 Receipts::read(&answer).print_id(&answer.get_ref().id)
             }
             Action::Send(args) => args.run(&mut api, channel).await,
@@ -166,10 +166,10 @@ impl Args {
                     ..PaymentChannelRequest::default()
                 };
                 let finishing = api.finish_payment_channel(request);
-                let becomes = "if the request reached the partner, both parties are paid out as soon as it agrees; check \
+                let outcome_hint = "if the request reached the partner, both parties are paid out as soon as it agrees; check \
                      with ordain-agent payment list whether the channel is closing, or close it unilaterally \
                      with ordain-agent payment close";
-                let response = waiting.work(finishing, becomes).await?;
+                let response = waiting.work(finishing, outcome_hint).await?;
                 Receipts::read(&response).print("finished; both parties are paid out", json!({"id": id}))
             }
             Action::Close {
@@ -185,8 +185,8 @@ impl Args {
                     from_backup,
                 };
                 let closing = api.close_payment_channel(request);
-                let becomes = "the agent keeps trying: the payment channel closes as soon as an orderer accepts the request";
-                let response = waiting.work(closing, becomes).await?;
+                let outcome_hint = "the agent keeps trying: the payment channel closes as soon as an orderer accepts the request";
+                let response = waiting.work(closing, outcome_hint).await?;
                 contracts::print_closed(&mut api, &channel, &id, &Receipts::read(&response)).await
             }
             Action::List { json } => print_list(&mut api, &channel, json).await,

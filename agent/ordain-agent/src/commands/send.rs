@@ -57,9 +57,9 @@ impl Args {
                 via: self.via,
             };
             let paying = async { Ok(api.pay_invoice(request).await?.into_inner()) };
-            let becomes = "the payment will either complete or be refunded; to see which, repeat the command with the same \
+            let outcome_hint = "the payment will either complete or be refunded; to see which, repeat the command with the same \
                  invoice, which is never paid twice";
-            let paid = waiting.work(paying, becomes).await?;
+            let paid = waiting.work(paying, outcome_hint).await?;
             let text = format!("paid; receipt {}", paid.receipt);
             return Receipts::default().print(&text, json!({"receipt": paid.receipt}));
         }
@@ -88,9 +88,9 @@ impl Args {
             let mut answers = api.pay(stream::iter([request])).await?.into_inner();
             Ok(answers.message().await?.unwrap_or_default())
         };
-        let becomes = "the payment will still be made as soon as possible, so do not send it again; ordain-agent payment \
+        let outcome_hint = "the payment will still be made as soon as possible, so do not send it again; ordain-agent payment \
              list shows the balance";
-        let answer = waiting.work(paying, becomes).await?;
+        let answer = waiting.work(paying, outcome_hint).await?;
         match answer.results.first() {
             Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
             Some(result) => Err(Failure::new(&result.error)),

@@ -8,7 +8,7 @@ use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment_channels};
 use crate::api::v1::{OpenSubChannelRequest, PaymentChannel, SubChannelRequest};
 
-const BECOMES: &str =
+const OUTCOME_HINT: &str =
     "the operation will still complete as soon as possible; ordain-agent payment list shows the sub-channels";
 
 /// Move part of a payment channel's balance into a sub-channel, whose payments do not block others.
@@ -75,7 +75,7 @@ impl Args {
                     theirs,
                 };
                 let opening = api.open_sub_channel(request);
-                let opened = waiting.work(opening, BECOMES).await?;
+                let opened = waiting.work(opening, OUTCOME_HINT).await?;
                 Receipts::default().print_id(&opened.into_inner().sub)
             }
             Action::Settle { with, sub, limit } => {
@@ -90,7 +90,7 @@ impl Args {
                 };
                 let settled = json!({"id": request.sub});
                 let settling = api.settle_sub_channel(request);
-                waiting.work(settling, BECOMES).await?;
+                waiting.work(settling, OUTCOME_HINT).await?;
                 Receipts::default().print("settled", settled)
             }
         }

@@ -10,7 +10,7 @@ use tonic::{Response, Status};
 
 use super::receipts::Receipts;
 use super::waiting::Limit;
-use super::{AgentArgs, START_TIME_MAX, arguments};
+use super::{AgentArgs, STARTUP_TIMEOUT, arguments};
 use crate::api::SwapsClient;
 use crate::api::v1::{
     AcceptExchangeRequest, ListSwapChannelsRequest, OfferExchangeRequest, OpenSwapChannelRequest, SwapAmount,
@@ -246,10 +246,13 @@ async fn wait<T>(
     if let Ok(answer) = timeout(limit.timeout, call).await {
         return Ok(answer?);
     }
-    let channels = timeout(START_TIME_MAX, list(api)).await.ok().and_then(Result::ok);
+    let channels = timeout(STARTUP_TIMEOUT, list(api))
+        .await
+        .ok()
+        .and_then(Result::ok);
     let mut channels = channels.into_iter().flatten();
-    let troubled = channels.find(|channel| is_named(channel, with) && !channel.trouble.is_empty());
-    let why = troubled.map_or_else(
+    let blocked = channels.find(|channel| is_named(channel, with) && !channel.trouble.is_empty());
+    let why = blocked.map_or_else(
         || "the agent is waiting for the ordering channels".to_owned(),
         |channel| channel.trouble,
     );

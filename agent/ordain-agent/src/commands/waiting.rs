@@ -45,7 +45,7 @@ pub(super) struct CommandWaiter {
     subject: Subject,
     begin: Instant,
     limit: Duration,
-    told: String,
+    reported: String,
 }
 
 impl CommandWaiter {
@@ -56,7 +56,7 @@ impl CommandWaiter {
             subject,
             begin: Instant::now(),
             limit: limit.timeout,
-            told: String::new(),
+            reported: String::new(),
         }
     }
 
@@ -74,29 +74,29 @@ impl CommandWaiter {
                 return Err(Failure::new(message).hint(next));
             }
             if self.begin.elapsed() >= QUIET_TIME {
-                self.tell(obstacle);
+                self.report(obstacle);
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits for the agent's response. On timeout or Ctrl-C, `becomes` is the hint that explains what happens to the
+    /// Waits for the agent's response. On timeout or Ctrl-C, `outcome_hint` is the hint that explains what happens to the
     /// request.
     pub(super) async fn work<T>(
         &mut self,
         work: impl Future<Output = Result<T, Status>>,
-        becomes: &str,
+        outcome_hint: &str,
     ) -> Result<T, Failure> {
         tokio::select! {
             biased;
             done = work => done.map_err(|status| failure_of_call(status, "payment list")),
-            Ok(()) = signal::ctrl_c() => Err(Failure::interrupted("interrupted, but the agent has already received the request").hint(becomes)),
-            late = self.until_late() => Err(late.hint(becomes)),
+            Ok(()) = signal::ctrl_c() => Err(Failure::interrupted("interrupted, but the agent has already received the request").hint(outcome_hint)),
+            late = self.until_timeout() => Err(late.hint(outcome_hint)),
         }
     }
 
     /// Reports progress until the timeout expires.
-    async fn until_late(&mut self) -> Failure {
+    async fn until_timeout(&mut self) -> Failure {
         let begin = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;
@@ -115,7 +115,7 @@ impl CommandWaiter {
                 return Failure::new(format!("not done within {limit}: {reason}"));
             }
             if begin.elapsed() >= quiet_time {
-                self.tell(reason);
+                self.report(reason);
             }
         }
     }
@@ -141,10 +141,10 @@ impl CommandWaiter {
         }
     }
 
-    fn tell(&mut self, reason: String) {
-        if self.told != reason {
+    fn report(&mut self, reason: String) {
+        if self.reported != reason {
             eprintln!("waiting: {reason}");
-            self.told = reason;
+            self.reported = reason;
         }
     }
 

@@ -74,13 +74,13 @@ Channel:
     #[test]
     fn unknown_listener_error_suggests_nearest_name() {
         let text = "Channel: {Listeners: {webhok: {}, weather-station: {}, webhook: yes}}";
-        let told = parse(text).unwrap_err().to_string();
+        let report = parse(text).unwrap_err().to_string();
         for part in [
             "no listener webhok; did you mean webhook?",
             "no listener weather-station; available listeners: eth_deposits, webhook",
             "Channel.Listeners.webhook is 'yes'",
         ] {
-            assert!(told.contains(part), "no {part:?} in {told}");
+            assert!(report.contains(part), "no {part:?} in {report}");
         }
     }
 }

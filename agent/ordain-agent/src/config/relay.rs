@@ -403,12 +403,12 @@ Relay:
 
     #[test]
     fn malformed_amounts_and_mixed_assets_are_reported() {
-        let told = problems("Relay: {Gateway: {HighestPrice: eur=5, Stake: gold=9, ChallengeAbove: 2.50}}");
+        let report = problems("Relay: {Gateway: {HighestPrice: eur=5, Stake: gold=9, ChallengeAbove: 2.50}}");
         for part in [
             "name both eur and gold",
             "Relay.Gateway.ChallengeAbove is '2.50', but ASSET=AMOUNT",
         ] {
-            assert!(told.contains(part), "no {part:?} in {told}");
+            assert!(report.contains(part), "no {part:?} in {report}");
         }
     }
 
@@ -439,10 +439,13 @@ Relay:
             !shown.value.contains("secret") && shown.value.contains("a=http://…@a/x"),
             "{shown}"
         );
-        let told = problems(
+        let report = problems(
             "Relay: {Services: ['a=http://me:se/cr et@a', 'b=http://b/?key=secret', 'c=me:secret@c']}",
         );
-        assert!(!told.contains("secret") && !told.contains("se/cr"), "{told}");
+        assert!(
+            !report.contains("secret") && !report.contains("se/cr"),
+            "{report}"
+        );
     }
 
     #[test]
@@ -454,7 +457,7 @@ Relay:
   IdleTime: 0s
   Gateway: {Service: weather, ListenAddress: ':9055', Suppliers: [shop]}
 ";
-        let told = problems(text);
+        let report = problems(text);
         for part in [
             "Relay.Services has 'weather'",
             "Relay.Services has 'maps=ftp://maps'",
@@ -465,7 +468,7 @@ Relay:
             "others could spend the account's money",
             "Relay.Gateway.Suppliers has 'shop': an account has 64 hexadecimal digits",
         ] {
-            assert!(told.contains(part), "no {part:?} in {told}");
+            assert!(report.contains(part), "no {part:?} in {report}");
         }
     }
 }

@@ -63,51 +63,51 @@ fn amounts_of_assets_are_read() {
     assert_eq!(channel.accept["eur"], 5000);
     assert_eq!((channel.forward["eur"], channel.forward["points"]), (200, 10));
     assert_eq!(channel.hop_delta, Duration::from_mins(30));
-    let told = problems("Channel: {Accept: [eur], Forward: ['eur=much']}");
+    let report = problems("Channel: {Accept: [eur], Forward: ['eur=much']}");
     for part in ["Channel.Accept has 'eur'", "Channel.Forward has 'eur=much'"] {
-        assert!(told.contains(part), "no {part:?} in {told}");
+        assert!(report.contains(part), "no {part:?} in {report}");
     }
 }
 
 #[test]
 fn partners_without_tls_are_rejected() {
-    let told = problems("Channel: {Partners: ['south=south.example:9052']}");
-    assert!(told.contains("over mutual TLS"), "{told}");
-    let told = problems("Channel: {TLS: {Certificate: a.crt}}");
+    let report = problems("Channel: {Partners: ['south=south.example:9052']}");
+    assert!(report.contains("over mutual TLS"), "{report}");
+    let report = problems("Channel: {TLS: {Certificate: a.crt}}");
     for missing in [
         "Channel.TLS.PrivateKey is not set",
         "Channel.TLS.RootCAs is not set",
     ] {
-        assert!(told.contains(missing), "{told}");
+        assert!(report.contains(missing), "{report}");
     }
 }
 
 #[test]
 fn invalid_addresses_are_reported() {
     let text = "Channel: {ListenAddress: here, Partners: [south, 'a=b:1', 'a=c:1'], Guards: ['x:']}";
-    let told = problems(text);
+    let report = problems(text);
     for part in [
         "Channel.ListenAddress is 'here'",
         "Channel.Partners has 'south'",
         "Channel.Partners has a twice",
         "Channel.Guards has 'x:'",
     ] {
-        assert!(told.contains(part), "no {part:?} in {told}");
+        assert!(report.contains(part), "no {part:?} in {report}");
     }
 }
 
 #[test]
 fn non_loopback_api_requires_mutual_tls() {
     let address = "ListenAddress: '0.0.0.0:9050'";
-    let told = problems(&format!("API: {{{address}}}"));
-    assert!(told.contains("spend the account's money"), "{told}");
+    let report = problems(&format!("API: {{{address}}}"));
+    assert!(report.contains("spend the account's money"), "{report}");
     let pair = "Enabled: true, PrivateKey: k, Certificate: c";
-    let told = problems(&format!("API: {{{address}, TLS: {{{pair}}}}}"));
-    assert!(told.contains("API.TLS.ClientRootCAs is not set"), "{told}");
-    let told = problems(&format!(
+    let report = problems(&format!("API: {{{address}, TLS: {{{pair}}}}}"));
+    assert!(report.contains("API.TLS.ClientRootCAs is not set"), "{report}");
+    let report = problems(&format!(
         "API: {{{address}, TLS: {{{pair}, ClientAuthRequired: false}}}}"
     ));
-    assert!(told.contains("spend the account's money"), "{told}");
+    assert!(report.contains("spend the account's money"), "{report}");
     let config = parse(&format!(
         "API: {{{address}, TLS: {{{pair}, ClientRootCAs: [ca]}}}}"
     ));

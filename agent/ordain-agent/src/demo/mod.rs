@@ -4,7 +4,7 @@
 //! ```text
 //! orderer (a child process) ──> bank ── issues money, guards the shop's payment channels
 //!                           ──> customer ── pays the shop, then publishes an old state
-//!                           ──> shop ── dies while it forwards a payment, and is off when it is cheated
+//!                           ──> shop ── crashes while it forwards a payment, and is offline when it is cheated
 //!                           ──> courier ── is paid through bank and shop
 //! ```
 //!

@@ -45,12 +45,12 @@ pub(super) async fn pay(
     let invoice = invoice.map_err(Failure::new)?;
     let (payments, hash) = (customer.payments().clone(), invoice.hash);
     let paying = tokio::spawn(async move { payments.send_over(&[to_bank, to_shop], &invoice).await });
-    let is_under_way = async {
+    let is_in_flight = async {
         while !courier.payments().has_incoming(&hash) && !paying.is_finished() {
             sleep(ARRIVAL_POLL_INTERVAL).await;
         }
     };
-    timeout(TIMEOUT, is_under_way).await.map_err(Failure::new)?;
+    timeout(TIMEOUT, is_in_flight).await.map_err(Failure::new)?;
     shop.stop().await;
     let text = format!(
         "the customer pays the courier {} through the bank and the shop, and the shop's agent crashes mid-payment",

@@ -63,25 +63,25 @@ pub(super) async fn run() -> Result<(), Failure> {
     outcome
 }
 
-async fn start_channel(place: usize, began: Instant) -> Result<(DemoNetwork, Node, TempDir), Failure> {
+async fn start_channel(index: usize, began: Instant) -> Result<(DemoNetwork, Node, TempDir), Failure> {
     let folder = TempDir::with_prefix("ordain-demo-").map_err(Failure::new)?;
-    let channel = ChannelId::parse(LEDGERS[place].0).map_err(Failure::new)?;
+    let channel = ChannelId::parse(LEDGERS[index].0).map_err(Failure::new)?;
     let files = members::make(folder.path(), &channel, &[BANK, CUSTOMER, SHOP]).map_err(Failure::new)?;
     let node = start_node(folder.path()).await?;
     join(&folder).await?;
     Ok((DemoNetwork { began, files }, node, folder))
 }
 
-fn amount(place: usize, amounts: [u64; 2]) -> Amount {
+fn amount(index: usize, amounts: [u64; 2]) -> Amount {
     Amount {
-        channel: LEDGERS[place].0.to_owned(),
-        asset: LEDGERS[place].1.to_owned(),
-        amount: amounts[place],
+        channel: LEDGERS[index].0.to_owned(),
+        asset: LEDGERS[index].1.to_owned(),
+        amount: amounts[index],
     }
 }
 
-fn money(place: usize, amounts: [u64; 2]) -> String {
-    let (asset, cents) = (LEDGERS[place].1.to_uppercase(), amounts[place]);
+fn money(index: usize, amounts: [u64; 2]) -> String {
+    let (asset, cents) = (LEDGERS[index].1.to_uppercase(), amounts[index]);
     format!("{asset} {}.{:02}", HumanCount(cents / 100), cents % 100)
 }
 
@@ -162,13 +162,13 @@ impl SwapDemo {
     }
 
     async fn start(&self, name: &str) -> Result<Agent, Failure> {
-        let start = async |place: usize| {
-            let mut settings = self.networks[place].settings(name);
-            settings.terms.accept = BTreeMap::from([(LEDGERS[place].1.to_owned(), DEPOSITS[place])]);
+        let start = async |index: usize| {
+            let mut settings = self.networks[index].settings(name);
+            settings.terms.accept = BTreeMap::from([(LEDGERS[index].1.to_owned(), DEPOSITS[index])]);
             let guard_for = settings.guard_for.clone();
             let member = Member::start(settings, Rules::default()).await;
             let member = member.map_err(Failure::new)?;
-            let ledger = SwapLedger::new(LEDGERS[place].0, member.payments(), &guard_for);
+            let ledger = SwapLedger::new(LEDGERS[index].0, member.payments(), &guard_for);
             Ok::<_, Failure>((member, ledger))
         };
         let (euros, dollars) = (start(0).await?, start(1).await?);
@@ -179,15 +179,15 @@ impl SwapDemo {
     }
 
     async fn issue(&self, bank: &Agent) -> Result<(), Failure> {
-        for (place, owner) in [SHOP, CUSTOMER].into_iter().enumerate() {
-            let (member, (_, asset, interval)) = (&bank.members[place], LEDGERS[place]);
-            let setup = self.networks[place].sign(member.replica().channel(), &setup(asset, interval))?;
+        for (index, owner) in [SHOP, CUSTOMER].into_iter().enumerate() {
+            let (member, (_, asset, interval)) = (&bank.members[index], LEDGERS[index]);
+            let setup = self.networks[index].sign(member.replica().channel(), &setup(asset, interval))?;
             expect(member.setup(setup).await.map_err(Failure::new)?)?;
-            let issued = member.issue(asset, DemoNetwork::key(owner).account(), DEPOSITS[place]);
+            let issued = member.issue(asset, DemoNetwork::key(owner).account(), DEPOSITS[index]);
             expect(issued.await.map_err(Failure::new)?)?;
             self.print(&format!(
                 "the bank issues {} to the {owner}",
-                money(place, DEPOSITS)
+                money(index, DEPOSITS)
             ));
         }
         Ok(())
@@ -229,7 +229,7 @@ impl SwapDemo {
         until("the shop receives the offer", is_offered).await?;
         let accepted = within("the exchange completes", shop.swaps.accept(id, &exchange(0))).await?;
         accepted.map_err(Failure::new)?;
-        let [euros, dollars] = [0, 1].map(|place| money(place, EXCHANGED));
+        let [euros, dollars] = [0, 1].map(|index| money(index, EXCHANGED));
         self.print(&format!(
             "the customer offers {dollars} for {euros}, and the shop accepts: one state update, no block"
         ));
@@ -244,7 +244,7 @@ impl SwapDemo {
             part: Part::Follower.into(),
             signature: agreement.sign(&DemoNetwork::key(CUSTOMER), CLOSE, agreement.id()),
         };
-        for (place, state) in [(1, None), (0, newest)] {
+        for (index, state) in [(1, None), (0, newest)] {
             let register = Register {
                 params: params.clone(),
                 closer: Some(closer.clone()),
@@ -252,7 +252,7 @@ impl SwapDemo {
                 permit: Bytes::new(),
             };
             let kind = Some(Kind::Register(register));
-            let connection = &self.networks[place].files(CUSTOMER).connection;
+            let connection = &self.networks[index].files(CUSTOMER).connection;
             cheat::send(connection, swap_channel::NAME, &SwapChannelMessage { kind }).await?;
         }
         self.print("the customer cheats: it closes the euro channel with the state after the exchange, and the dollar \
@@ -270,7 +270,7 @@ impl SwapDemo {
             "member", LEDGERS[0].0, LEDGERS[1].0
         ));
         for (name, _) in expected {
-            let [euros, dollars] = [0, 1].map(|place| money(place, bank.balances(name)));
+            let [euros, dollars] = [0, 1].map(|index| money(index, bank.balances(name)));
             super::print_line(format_args!("  {name:<10} {euros:>16} {dollars:>16}"));
         }
         super::print_line("");

@@ -30,7 +30,7 @@ use crate::config::{ChannelConfig, Config};
 use crate::{key_file, owner, refusal};
 
 /// Timeout for stopping a channel. All its commitments are already on disk.
-const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The modules and extensions compiled into the binary.
 #[derive(Clone, Copy)]
@@ -157,9 +157,9 @@ impl Channels {
         let stopping = self.running.iter().map(|(name, channel)| async move {
             channel.relay.stop().await;
             let stopping = channel.member.clone().stop();
-            if timeout(STOP_TIME_MAX, stopping).await.is_err() {
+            if timeout(STOP_TIMEOUT, stopping).await.is_err() {
                 tracing::warn!(
-                    "channel {name} did not stop within {STOP_TIME_MAX:?}; exiting without waiting for it"
+                    "channel {name} did not stop within {STOP_TIMEOUT:?}; exiting without waiting for it"
                 );
             }
         });

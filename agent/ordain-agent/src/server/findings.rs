@@ -368,11 +368,11 @@ mod tests {
     fn up_to_date_agent_reports_no_problem() {
         assert_eq!(worst(&good()).0, Severity::Ok);
         // An old error does not matter once the agent has every block.
-        let mended = Snapshot {
+        let recovered = Snapshot {
             trouble: Some("a connection broke".to_owned()),
             ..good()
         };
-        assert_eq!(worst(&mended).0, Severity::Ok);
+        assert_eq!(worst(&recovered).0, Severity::Ok);
     }
 
     #[test]

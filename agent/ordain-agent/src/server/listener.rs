@@ -43,7 +43,7 @@ use crate::api::v1::watcher_server::WatcherServer;
 use crate::config::Listener;
 
 /// Timeout for the TLS handshake, and for the first bytes of a connection.
-pub(super) const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Limits for the applications of one member.
 pub(super) const LIMITS: Limits = Limits {
@@ -126,7 +126,7 @@ pub(super) async fn start(
 ) -> Result<Api, Failure> {
     let routes = routes(service, health)?;
     let tls = |error| Failure::new(format!("API.TLS: {error}"));
-    let acceptor = Acceptor::for_grpc(settings.tls.as_ref(), HANDSHAKE_TIME_MAX).map_err(tls)?;
+    let acceptor = Acceptor::for_grpc(settings.tls.as_ref(), HANDSHAKE_TIMEOUT).map_err(tls)?;
     let failed = |error| {
         Failure::new(format!("cannot listen on {}: {error}", settings.listen))
             .hint("another agent may be using this address; set API.ListenAddress to a different port")
@@ -140,7 +140,7 @@ pub(super) async fn start(
         streams_max: LIMITS.streams_per_connection,
         client_limits: ClientLimits {
             ping_interval_min: KEEPALIVE.server_interval_min,
-            preface_time: HANDSHAKE_TIME_MAX,
+            preface_time: HANDSHAKE_TIMEOUT,
             header_time: LIMITS.header_time,
             pinged: Counter::default(),
             slow: Counter::default(),

@@ -75,15 +75,15 @@ use self::metrics::Metrics;
 use crate::config::{Config, Listener};
 use crate::owner;
 use channels::{Channels, Program};
-use listener::{HANDSHAKE_TIME_MAX, LIMITS};
+use listener::{HANDSHAKE_TIMEOUT, LIMITS};
 use operations::AgentProbe;
 use service::Service;
 use signals::Signals;
 
 /// How long tasks may run after everything else has stopped.
-const RUNTIME_STOP_TIME_MAX: Duration = Duration::from_secs(1);
+const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long calls may take to finish.
-const CALLS_TIME_MAX: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Names registered with the health service: the server as a whole, and each API service.
@@ -108,7 +108,7 @@ pub(crate) fn run(config: &Config, program: Program<'_>, logging: Logging) -> Re
         .build()
         .map_err(|error| Failure::new(format!("cannot start: {error}")))?;
     let served = runtime.block_on(serve(config, program, Arc::new(logging)));
-    runtime.shutdown_timeout(RUNTIME_STOP_TIME_MAX);
+    runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
     // Stopped last, so that probes get a response.
     served.map(Operations::stop)
 }
@@ -127,7 +127,7 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
         stop: stop.clone(),
     };
     let api = listener::start(&config.api, service, health.clone(), metrics, stop.clone()).await?;
-    tell(&health, ServingStatus::Serving).await;
+    set_health(&health, ServingStatus::Serving).await;
     let acceptors = [api.acceptor.clone(), operations.acceptor().clone()];
     let reload = move || acceptors.iter().for_each(read_again);
     http_server::reload::watch(tls_files(config), RELOAD_INTERVAL, reload.clone());
@@ -144,10 +144,10 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     };
     tracing::info!("stopping");
     operations.stopping(failure.as_ref());
-    tell(&health, ServingStatus::NotServing).await;
+    set_health(&health, ServingStatus::NotServing).await;
     stop.cancel();
-    if timeout(CALLS_TIME_MAX, api.serving).await.is_err() {
-        tracing::warn!("cancelling calls that are still in flight after {CALLS_TIME_MAX:?}");
+    if timeout(DRAIN_TIMEOUT, api.serving).await.is_err() {
+        tracing::warn!("cancelling calls that are still in flight after {DRAIN_TIMEOUT:?}");
     }
     channels.stop().await;
     match failure {
@@ -166,7 +166,7 @@ async fn start_operations(
     let options = ListenerOptions {
         listen: settings.listen.clone(),
         tls: settings.tls.clone(),
-        handshake_time_max: HANDSHAKE_TIME_MAX,
+        handshake_time_max: HANDSHAKE_TIMEOUT,
         limits: LIMITS,
     };
     let started = Operations::start(options, Arc::clone(watched) as _, logging).await;
@@ -185,7 +185,7 @@ fn expose(operations: &Operations, metrics: &Arc<Metrics>, channels: &Arc<Channe
     operations.expose(Arc::new(move || metrics.render(&channels)));
 }
 
-async fn tell(health: &HealthReporter, status: ServingStatus) {
+async fn set_health(health: &HealthReporter, status: ServingStatus) {
     for name in HEALTH_NAMES {
         health.set_service_status(name, status).await;
     }

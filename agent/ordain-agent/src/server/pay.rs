@@ -134,12 +134,12 @@ fn refused(count: usize, why: &str) -> PayResponse {
 
 /// States refer to an asset by its index.
 fn pay(payment: &Payment, assets: &[String]) -> Result<Pay, Status> {
-    let place = match payment.asset.as_str() {
+    let index = match payment.asset.as_str() {
         "" if assets.len() == 1 => Some(0),
         name => assets.iter().position(|asset| asset == name),
     };
-    let place = place.and_then(|place| u32::try_from(place).ok());
-    let place = place.ok_or_else(|| {
+    let index = index.and_then(|index| u32::try_from(index).ok());
+    let index = index.ok_or_else(|| {
         Status::invalid_argument(format!(
             "asset is '{}', but the payment channel has {}; no payment in this message was made",
             payment.asset,
@@ -147,7 +147,7 @@ fn pay(payment: &Payment, assets: &[String]) -> Result<Pay, Status> {
         ))
     })?;
     Ok(Pay {
-        asset: place,
+        asset: index,
         amount: payment.amount,
         reference: payment.reference.clone(),
     })

@@ -347,7 +347,7 @@ impl Agent for Service {
 }
 
 /// The response for a message that is in a block.
-fn done<E: std::fmt::Display>(judged: Result<services::Code, E>) -> Answer<Done> {
-    accept(judged.map_err(failed)?)?;
+fn done<E: std::fmt::Display>(result: Result<services::Code, E>) -> Answer<Done> {
+    accept(result.map_err(failed)?)?;
     Ok(Response::new(Done {}))
 }

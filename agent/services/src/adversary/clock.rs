@@ -74,7 +74,7 @@ struct Episode {
     now: u64,
     tickers: Vec<Ticker>,
     /// The tickers of the active setup.
-    in_force: Vec<&'static str>,
+    active_tickers: Vec<&'static str>,
     /// Tickers that have ticked for the next beat.
     ticked: BTreeSet<&'static str>,
     /// When the latest beat began.
@@ -109,7 +109,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
         chain,
         random,
         now: 0,
-        in_force: Vec::new(),
+        active_tickers: Vec::new(),
         ticked: BTreeSet::new(),
         began: 0,
         sent: Vec::new(),
@@ -153,7 +153,7 @@ impl Episode {
         let next: Vec<_> = set.iter().map(|place| self.tickers[*place].name).collect();
         let message = alarms::setup_message(&self.chain, &next);
         assert_eq!(self.block(vec![(None, message)])?, [Code::Ok]);
-        self.in_force = next;
+        self.active_tickers = next;
         self.block(Vec::new())?;
         Ok(())
     }
@@ -198,7 +198,7 @@ impl Episode {
         let beat = self.chain.beat();
         let is_needed = self.is_needed();
         for ticker in &mut self.tickers {
-            let is_asked = is_needed && self.in_force.contains(&ticker.name);
+            let is_asked = is_needed && self.active_tickers.contains(&ticker.name);
             let is_lost = !self.is_calm && self.random.random_bool(0.1);
             if ticker.ticks(self.now, beat, is_asked) && !is_lost {
                 let at = self.now + self.random.random_range(0..=DELAY);
@@ -207,7 +207,7 @@ impl Episode {
             }
         }
         if is_needed && self.random.random_bool(0.05) {
-            let name = *self.in_force.choose(&mut self.random).expect("a ticker");
+            let name = *self.active_tickers.choose(&mut self.random).expect("a ticker");
             let message = Impostor::any(&mut self.random).sign(name, &tick(name, beat + 1));
             self.sent.push((self.now, None, message));
         }
@@ -236,8 +236,11 @@ impl Episode {
         }
         let counted = zip(names, &codes).filter(|(_, code)| **code == Code::Ok);
         self.ticked.extend(counted.filter_map(|(name, _)| name));
-        let in_force = self.in_force.iter().filter(|name| self.ticked.contains(*name));
-        let is_new = in_force.count() > self.in_force.len() / 2;
+        let active_tickers = self
+            .active_tickers
+            .iter()
+            .filter(|name| self.ticked.contains(*name));
+        let is_new = active_tickers.count() > self.active_tickers.len() / 2;
         let beat = self.chain.beat();
         holds(
             beat == before + u64::from(is_new),

@@ -281,7 +281,7 @@ impl Episode {
     /// Simulates a lost disk. A guard has the latest states, so the member closes everything with them and signs
     /// nothing more.
     fn restore(&mut self) {
-        self.world.tell(|| "the member loses its disk".to_owned());
+        self.world.trace(|| "the member loses its disk".to_owned());
         for Line { member, .. } in &mut self.lines {
             if self.fault == Fault::RestoredGoesOn {
                 member.go_on_from_backup();
@@ -329,7 +329,7 @@ impl Episode {
     }
 
     fn pass_beat(&mut self) {
-        self.look_around();
+        self.run_checks();
         self.show_at_the_end();
         self.world.let_in();
         self.show_at_the_end();
@@ -338,7 +338,7 @@ impl Episode {
     }
 
     /// The guard and the member each check the channel when due. A member that is closing checks at every beat.
-    fn look_around(&mut self) {
+    fn run_checks(&mut self) {
         let (now, distance) = (self.world.beat(), W - self.world.delay);
         let guard_looks = now >= self.guard_looks;
         let member_looks = (now >= self.member_looks && !self.cut_off.contains(&now)) || self.is_closing;

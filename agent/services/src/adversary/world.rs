@@ -106,7 +106,7 @@ impl World {
     /// Records the first violated property.
     pub(super) fn check(&mut self, holds: bool, property: &str) {
         if !holds && self.broken.is_none() {
-            self.tell(|| format!("broken: {property}"));
+            self.trace(|| format!("broken: {property}"));
             self.broken = Some(property.to_owned());
         }
     }
@@ -120,7 +120,7 @@ impl World {
         self.broken.map_or(Ok(()), Err)
     }
 
-    pub(super) fn tell(&self, line: impl FnOnce() -> String) {
+    pub(super) fn trace(&self, line: impl FnOnce() -> String) {
         if self.is_traced {
             println!("{:>4} {}", self.beat(), line());
         }
@@ -188,7 +188,7 @@ impl World {
         let beat = self.beat();
         let code = self.chain.send(vec![message.clone()])[0];
         let kind = read(message);
-        self.tell(|| format!("{code:<13} {}", describe(message, kind.as_ref())));
+        self.trace(|| format!("{code:<13} {}", describe(message, kind.as_ref())));
         self.check(code != Code::Panic, "no message makes a module panic");
         self.check_money();
         if let Some(kind) = kind.filter(|_| code == Code::Ok) {

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 
 use super::Member;
-use super::orders::ANSWER_TIME_MAX;
+use super::orders::RESULT_TIMEOUT;
 use state::fold::state::{Record, after_prefix};
 use state::fold::{Code, Source as _, record_key};
 use state::modules::{Rules, setup};
@@ -79,7 +79,7 @@ impl Member {
         if others.count() >= OPEN_MAX {
             return Err(MessageError::TooMany);
         }
-        match timeout(ANSWER_TIME_MAX, submitter.submit(&key, module, &Encoded(data))).await {
+        match timeout(RESULT_TIMEOUT, submitter.submit(&key, module, &Encoded(data))).await {
             Ok(code) => Ok(code?),
             Err(_) if submitter.take_back(&key).await => Err(MessageError::TakenBack),
             Err(_) => Err(MessageError::Open),

@@ -3,7 +3,7 @@
 //! ```text
 //! orderers ──> Replica ──> state, events ──┬──> Payments <── links ──> agents of other members
 //!                                          ├──> ticker, arbitrator
-//!                                          ├──> Listeners <── what happens elsewhere
+//!                                          ├──> Listeners <── external events
 //!    ^────────────── Submitter <───────────┴──> guard
 //! ```
 
@@ -61,8 +61,8 @@ pub use statement::Booking;
 /// File with the channel's state, which can be rebuilt from the blocks.
 const STATE: &str = "state.redb";
 /// How long to wait for a previous run to release its files and addresses.
-const CLOSING_TIME_MAX: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(20);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// File with this member's private records: its payment channels, the channels it guards, and its pending messages.
 pub const OWN: &str = "own.redb";
 
@@ -152,7 +152,7 @@ struct Shared {
     payments: Payments,
     listeners: Listeners,
     arbitrator: ChainArbitrator,
-    life: TaskGroup,
+    tasks: TaskGroup,
     /// Serializes the account's orders, because each needs the next sequence number.
     orders: tokio::sync::Mutex<()>,
     event_dates: statement::EventDates,
@@ -170,16 +170,16 @@ impl Member {
         rules: Rules,
         options: MemberOptions,
     ) -> Result<Self, MemberError> {
-        let life = TaskGroup::default();
-        let started = Self::start_within(&life, settings, rules, options).await;
+        let tasks = TaskGroup::default();
+        let started = Self::start_within(&tasks, settings, rules, options).await;
         if started.is_err() {
-            life.end().await;
+            tasks.end().await;
         }
         started
     }
 
     async fn start_within(
-        life: &TaskGroup,
+        tasks: &TaskGroup,
         settings: MemberSettings,
         rules: Rules,
         options: MemberOptions,
@@ -193,18 +193,18 @@ impl Member {
         let state = open(&folder.join(STATE)).await?;
         let (types, retention) = (rules.types().clone(), options.retention);
         let fold = Fold::new(ChannelTag(*genesis.hash()), rules.clone());
-        let replica = Replica::start(client.clone(), &genesis, rules.clone(), state.clone(), life)?;
+        let replica = Replica::start(client.clone(), &genesis, rules.clone(), state.clone(), tasks)?;
         let store = open(&folder.join(OWN)).await?;
-        let submitter = Submitter::start(client.clone(), replica.clone(), store.clone(), life.clone())?;
+        let submitter = Submitter::start(client.clone(), replica.clone(), store.clone(), tasks.clone())?;
         let organisation = file.identity.msp_id.clone();
         let parts = (&replica, &submitter, store.clone());
-        let (payments, arbitrator) = start_payments(life, &settings, &organisation, parts, options).await?;
+        let (payments, arbitrator) = start_payments(tasks, &settings, &organisation, parts, options).await?;
         let parts = (&replica, &submitter, store.clone());
-        let listeners = Listeners::start(life, &organisation, client.clone(), parts, types)?;
-        life.spawn(raise_formats(replica.clone(), [state.clone(), store.clone()]));
+        let listeners = Listeners::start(tasks, &organisation, client.clone(), parts, types)?;
+        tasks.spawn(raise_formats(replica.clone(), [state.clone(), store.clone()]));
         let ticks = (replica.clone(), organisation.clone());
-        life.spawn(async move { ticker::run(client, ticks.0, &ticks.1).await });
-        life.spawn(history::run(replica.clone(), retention));
+        tasks.spawn(async move { ticker::run(client, ticks.0, &ticks.1).await });
+        tasks.spawn(history::run(replica.clone(), retention));
         let member = Self(Arc::new(Shared {
             channel: file.channel_id()?,
             organisation,
@@ -218,11 +218,11 @@ impl Member {
             payments,
             listeners,
             arbitrator,
-            life: life.clone(),
+            tasks: tasks.clone(),
             orders: tokio::sync::Mutex::default(),
             event_dates: statement::EventDates::default(),
         }));
-        life.spawn(member.clone().keep_voiding());
+        tasks.spawn(member.clone().keep_voiding());
         Ok(member)
     }
 
@@ -304,21 +304,21 @@ impl Member {
     /// Resolves when the member's tasks have ended, either through [`stop`](Self::stop) or through a bug, which is
     /// logged.
     pub async fn ended(&self) {
-        self.0.life.ended().await;
+        self.0.tasks.ended().await;
     }
 
     /// Stops the member's tasks. Once all handles are dropped, the next start resumes from the durable state.
     pub async fn stop(self) {
-        self.0.life.end().await;
+        self.0.tasks.end().await;
     }
 }
 
 /// Opens a file, retrying because a file that was just closed stays locked briefly.
 async fn open(path: &Path) -> Result<Store, StoreError> {
-    let until = Instant::now() + CLOSING_TIME_MAX;
+    let until = Instant::now() + RELEASE_TIMEOUT;
     loop {
         match Store::open(path) {
-            Err(error) if error.is_in_use() && Instant::now() < until => sleep(PAUSE).await,
+            Err(error) if error.is_in_use() && Instant::now() < until => sleep(RETRY_DELAY).await,
             opened => return opened,
         }
     }
@@ -326,20 +326,20 @@ async fn open(path: &Path) -> Result<Store, StoreError> {
 
 /// Connects the member to its partners, and starts the guard and the arbitrator for its payment channels.
 async fn start_payments(
-    life: &TaskGroup,
+    tasks: &TaskGroup,
     settings: &MemberSettings,
     organisation: &str,
     (replica, submitter, store): (&Replica, &Submitter, Store),
     options: MemberOptions,
 ) -> Result<(Payments, ChainArbitrator), MemberError> {
-    let (config, in_force) = watch::channel(Arc::clone(&replica.position().borrow().config));
-    life.spawn(follow_config(replica.clone(), config));
+    let (config, current_config) = watch::channel(Arc::clone(&replica.position().borrow().config));
+    tasks.spawn(follow_config(replica.clone(), config));
     let (links, heard) = Links::new(
-        life.clone(),
+        tasks.clone(),
         settings.key.clone(),
         *replica.channel(),
         settings.tls.clone(),
-        in_force,
+        current_config,
     );
     let events = Events::new(replica.clone());
     let (channel, events_here) = (*replica.channel(), events.clone());
@@ -372,17 +372,17 @@ async fn start_payments(
         Ok(remote::Watcher::new(address, store, events, connect))
     });
     let guards = Guards {
-        life: life.clone(),
+        life: tasks.clone(),
         own: guard.clone(),
         elsewhere: elsewhere.collect::<Result<_, MemberError>>()?,
         without: settings.without_guard,
     };
     let guarding = (replica.clone(), submitter.clone(), organisation.to_owned());
-    life.spawn(async move { guard::run(guard, guarding.0, guarding.1, &guarding.2).await });
+    tasks.spawn(async move { guard::run(guard, guarding.0, guarding.1, &guarding.2).await });
     let keep = |(name, address): (&String, &String)| Ok((name.clone(), links.keep(address)?));
     let partners = settings.partners.iter().map(keep);
     let parts = Parts {
-        life: life.clone(),
+        life: tasks.clone(),
         key: settings.key.clone(),
         replica: replica.clone(),
         submitter: submitter.clone(),
@@ -395,7 +395,7 @@ async fn start_payments(
     };
     let payments = Payments::start_with(parts, options.unknown_channels)?;
     let parts = arbitrator::Parts {
-        life: life.clone(),
+        life: tasks.clone(),
         key: settings.key.clone(),
         replica: replica.clone(),
         submitter: submitter.clone(),
@@ -405,7 +405,7 @@ async fn start_payments(
     };
     let arbitrator = ChainArbitrator::with_extensions(parts, options.arbitrator);
     arbitrator.start(Ct::new()).await?;
-    life.spawn(payments.clone().serve_closes(arbitrator.clone()));
+    tasks.spawn(payments.clone().serve_closes(arbitrator.clone()));
     Ok((payments, arbitrator))
 }
 
@@ -442,10 +442,10 @@ async fn listen(
         return Ok(());
     }
     let failed = |reason: String| MemberError::Listen { address, reason };
-    let until = Instant::now() + CLOSING_TIME_MAX;
+    let until = Instant::now() + RELEASE_TIMEOUT;
     let listener = loop {
         match TcpListener::bind(address).await {
-            Err(_) if Instant::now() < until => sleep(PAUSE).await,
+            Err(_) if Instant::now() < until => sleep(RETRY_DELAY).await,
             bound => break bound.map_err(|error| failed(error.to_string()))?,
         }
     };

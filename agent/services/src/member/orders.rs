@@ -17,7 +17,7 @@ use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
 /// How long a caller waits for the block. Longer than orderers usually need to elect a leader or restart.
-pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_mins(3);
+pub(super) const RESULT_TIMEOUT: Duration = Duration::from_mins(3);
 /// Key prefixes of orders and issues.
 pub(super) const ORDER: &str = "order/";
 pub(super) const ISSUE: &str = "issue/";
@@ -152,14 +152,14 @@ impl Member {
 
     /// Serializes orders, because each needs the next sequence number.
     pub(super) async fn turn(&self) -> Result<MutexGuard<'_, ()>, MemberError> {
-        let turn = timeout(ANSWER_TIME_MAX, self.0.orders.lock()).await;
+        let turn = timeout(RESULT_TIMEOUT, self.0.orders.lock()).await;
         turn.map_err(|_| MemberError::Behind("other orders are waiting as well".to_owned()))
     }
 
     /// Waits, with a timeout, until no order whose key starts with `begin` is pending.
     pub(super) async fn wait_for_earlier(&self, begin: &str) -> Result<(), MemberError> {
         let earlier = self.0.submitter.wait_for_all(begin.as_bytes());
-        timeout(ANSWER_TIME_MAX, earlier).await.map_err(|_| {
+        timeout(RESULT_TIMEOUT, earlier).await.map_err(|_| {
             let open = self.open_orders().into_iter();
             let mut open = open.filter(|open| open.id.starts_with(begin));
             MemberError::Behind(open.next().map_or_else(String::new, |open| open.waits_for))
@@ -172,7 +172,7 @@ impl Member {
         key: &str,
         submitted: impl Future<Output = Result<Code, StoreError>>,
     ) -> Result<Code, MemberError> {
-        if let Ok(code) = timeout(ANSWER_TIME_MAX, submitted).await {
+        if let Ok(code) = timeout(RESULT_TIMEOUT, submitted).await {
             return Ok(code?);
         }
         let open = self.open_orders().into_iter().find(|open| open.id == key);

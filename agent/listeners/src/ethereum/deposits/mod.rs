@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! chain ─► Reader ─► kept ─► broadcast ─► cursor
-//!             └──── reorganised: one group of blocks back; what is not found again is retracted
+//!             └──── reorganised: one group of blocks back; events that do not reappear are retracted
 //! ```
 //!
 //! | key | record of this listener |
@@ -39,7 +39,7 @@ pub(crate) use start::Start;
 const CURSOR: &[u8] = b"trail";
 const RELEASED: &[u8] = b"released";
 /// Number of events reported concurrently, so that they share writes.
-const TOGETHER_MAX: usize = 256;
+const BATCH_MAX: usize = 256;
 
 /// The chain as seen by all providers. Responses are in the order of the settings.
 pub(crate) trait Chain: Send + Sync {
@@ -227,7 +227,7 @@ impl<C: Chain> Deposits<C> {
             let answers = self.chain.blocks(asked.0, asked.1).await;
             self.health.note_answers(asked, &answers, majority(&answers));
             self.warn();
-            match self.reader.judge(asked, &answers) {
+            match self.reader.evaluate(asked, &answers) {
                 Verdict::Read(blocks) => self.take(&blocks).await?,
                 Verdict::TakeBack => self.take_back().await?,
                 Verdict::Again => {}
@@ -253,7 +253,7 @@ impl<C: Chain> Deposits<C> {
             let record = kept.encode_to_vec();
             self.store.set(&blocks_key(blocks.first), &record).await?;
         }
-        for deposits in kept.deposits.chunks(TOGETHER_MAX) {
+        for deposits in kept.deposits.chunks(BATCH_MAX) {
             let bodies: Vec<_> = deposits.iter().map(|deposit| self.body(deposit)).collect();
             let broadcasts = bodies
                 .iter()

@@ -1,7 +1,7 @@
 //! Reads the events in a range of blocks from one provider.
 //!
 //! ```text
-//! hashes at both ends ─► logs, in parts if need be ─► a receipt: is that all? ─► the same hash at the end?
+//! hashes at both ends ─► logs, split if needed ─► a receipt, to detect pruning ─► the same hash at the end?
 //! ```
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,7 +17,7 @@ use crate::ethereum::contract::Log;
 use crate::ethereum::rpc::{Provider, ProviderError};
 
 /// Number of receipts or blocks requested concurrently.
-const TOGETHER_MAX: usize = 16;
+const BATCH_MAX: usize = 16;
 /// A query with more logs is refused, so that the range shrinks. Each response has a size limit, but a query may need
 /// many responses.
 const LOGS_MAX: usize = 50_000;
@@ -41,7 +41,7 @@ struct Receipt {
 
 pub(super) async fn block(provider: &Provider, which: Value) -> Result<Block, ProviderError> {
     let block: Option<Block> = provider
-        .insist("eth_getBlockByNumber", json!([which, false]))
+        .call_with_retry("eth_getBlockByNumber", json!([which, false]))
         .await?;
     block.ok_or(ProviderError::Behind)
 }
@@ -61,7 +61,7 @@ pub(super) async fn read(
     let mut logs = logs(provider, contract, (first, last)).await?;
     logs.sort_by_key(|log| (log.block_number, log.index));
     let reading: Vec<_> = logs.iter().map(|log| event(provider, log)).collect();
-    let events: Vec<_> = stream::iter(reading).buffered(TOGETHER_MAX).try_collect().await?;
+    let events: Vec<_> = stream::iter(reading).buffered(BATCH_MAX).try_collect().await?;
     let before = begin.parent_hash;
     let has_history = check_history(provider, begin, last).await;
     // The hash covers all earlier blocks, so they did not change in the meantime either.
@@ -90,7 +90,7 @@ async fn logs(
         let span = provider.span.load(Relaxed);
         let to = last.min(next.saturating_add(span - 1));
         let range = json!([{"fromBlock": U64::from(next), "toBlock": U64::from(to), "address": contract}]);
-        let some: Vec<Log> = match provider.insist("eth_getLogs", range).await {
+        let some: Vec<Log> = match provider.call_with_retry("eth_getLogs", range).await {
             Err(ProviderError::Refused(_)) if to > next => {
                 provider.span.store((to - next).div_ceil(2), Relaxed);
                 continue;
@@ -121,7 +121,7 @@ async fn logs(
 async fn check_history(provider: &Provider, begin: Block, last: u64) -> Result<(), ProviderError> {
     let next = begin.number.saturating_to::<u64>() + 1;
     let others = stream::iter(next..=last).map(|number| numbered(provider, number));
-    let mut blocks = stream::iter([Ok(begin)]).chain(others.buffered(TOGETHER_MAX));
+    let mut blocks = stream::iter([Ok(begin)]).chain(others.buffered(BATCH_MAX));
     while let Some(block) = blocks.try_next().await? {
         if let Some(transaction) = block.transactions.first() {
             return receipt(provider, *transaction, block.number).await.map(drop);
@@ -131,14 +131,17 @@ async fn check_history(provider: &Provider, begin: Block, last: u64) -> Result<(
 }
 
 async fn receipt(provider: &Provider, transaction: B256, block: U64) -> Result<Receipt, ProviderError> {
-    let known = provider.insist("eth_getTransactionReceipt", json!([transaction]));
+    let known = provider.call_with_retry("eth_getTransactionReceipt", json!([transaction]));
     match known.await {
         Ok(Some(receipt)) => return Ok(receipt),
         Ok(None) | Err(ProviderError::Refused(_) | ProviderError::Pruned) => {}
-        Err(trouble) => return Err(trouble),
+        Err(failure) => return Err(failure),
     }
     // Many nodes drop the index of old transactions but still have their receipts.
-    let all: Option<Vec<Receipt>> = match provider.insist("eth_getBlockReceipts", json!([block])).await {
+    let all: Option<Vec<Receipt>> = match provider
+        .call_with_retry("eth_getBlockReceipts", json!([block]))
+        .await
+    {
         Err(ProviderError::Refused(_)) => None,
         answer => answer?,
     };

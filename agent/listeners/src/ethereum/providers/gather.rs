@@ -1,9 +1,9 @@
 //! Collects the responses of several providers, without waiting for slow ones that cannot change the result.
 //!
 //! ```text
-//! question ─────────── settled ──────────────────────── end: who is missing does not count
-//!     │                   └─ as long again, at least GRACE; no time for those who were late before
-//!     └─ not settled: everybody is waited for, up to QUERY_TIMEOUT
+//! query ────────────── settled ──────────────────────── end: missing responses do not count
+//!     │                   └─ wait as long again, at least GRACE; no wait for providers that were late before
+//!     └─ not settled: wait for all providers, up to QUERY_TIMEOUT
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,9 +26,9 @@ pub(super) type FailedProviders = BTreeMap<usize, ProviderError>;
 /// Returns the providers that did not respond.
 pub(super) fn late<T>(answers: &[Result<T, ProviderError>]) -> FailedProviders {
     let answers = answers.iter().enumerate();
-    let silences = answers.filter_map(|(place, answer)| {
-        let trouble = answer.as_ref().err()?;
-        trouble.is_silence().then(|| (place, trouble.clone()))
+    let silences = answers.filter_map(|(index, answer)| {
+        let failure = answer.as_ref().err()?;
+        failure.is_silence().then(|| (index, failure.clone()))
     });
     silences.collect()
 }
@@ -48,14 +48,14 @@ pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
         .map(|_| Err(nothing_within(Duration::ZERO)))
         .collect();
     let asked = questions.into_iter().enumerate();
-    let asked = asked.map(|(place, question)| async move { (place, question.await) });
+    let asked = asked.map(|(index, question)| async move { (index, question.await) });
     let mut asked: FuturesUnordered<_> = asked.collect();
     let mut end = begin + QUERY_TIMEOUT;
-    while let Ok(Some((place, answer))) = timeout_at(end, asked.next()).await {
-        answers[place] = answer;
-        missing.remove(&place);
+    while let Ok(Some((index, answer))) = timeout_at(end, asked.next()).await {
+        answers[index] = answer;
+        missing.remove(&index);
         if is_settled(&answers, missing.len()) {
-            let has_punctual = missing.iter().any(|place| !known.contains_key(place));
+            let has_punctual = missing.iter().any(|index| !known.contains_key(index));
             let more = if has_punctual {
                 begin.elapsed().max(GRACE)
             } else {
@@ -64,9 +64,9 @@ pub(super) async fn gather<T, F: Future<Output = Result<T, ProviderError>>>(
             end = end.min(Instant::now() + more);
         }
     }
-    for place in missing {
-        let trouble = known.get(&place).cloned();
-        answers[place] = Err(trouble.unwrap_or_else(|| nothing_within(begin.elapsed())));
+    for index in missing {
+        let failure = known.get(&index).cloned();
+        answers[index] = Err(failure.unwrap_or_else(|| nothing_within(begin.elapsed())));
     }
     answers
 }

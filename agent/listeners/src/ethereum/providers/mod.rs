@@ -66,9 +66,9 @@ async fn result(provider: &Provider, question: Value) -> Result<Bytes, ProviderE
 
 /// Returns the reason why the providers do not agree. A refusal is more specific than other errors.
 fn trouble<T>(answers: Vec<Result<T, ProviderError>>) -> ProviderError {
-    let mut troubles: Vec<_> = answers.into_iter().filter_map(Result::err).collect();
-    troubles.sort_by_key(|trouble| !matches!(trouble, ProviderError::Refused(_)));
-    let first = troubles.into_iter().next();
+    let mut errors: Vec<_> = answers.into_iter().filter_map(Result::err).collect();
+    errors.sort_by_key(|trouble| !matches!(trouble, ProviderError::Refused(_)));
+    let first = errors.into_iter().next();
     first.unwrap_or_else(|| wrong("its response differs from the other providers'"))
 }
 
@@ -97,7 +97,7 @@ impl Providers {
     }
 
     /// Providers that were late recently.
-    fn lately(&self) -> FailedProviders {
+    fn recently_late(&self) -> FailedProviders {
         let mut late = self.late.lock();
         if late.0.elapsed() >= SLOW_PROVIDER_PENALTY {
             *late = (Instant::now(), FailedProviders::new());
@@ -121,7 +121,7 @@ impl Providers {
         method: &'static str,
         params: Value,
     ) -> Result<R, ProviderError> {
-        let (count, late) = (self.all.len(), self.lately());
+        let (count, late) = (self.all.len(), self.recently_late());
         let mut places: Vec<_> = (0..count).map(|place| (turn + place) % count).collect();
         places.sort_by_key(|place| late.contains_key(place));
         let mut trouble = wrong("no provider is configured");
@@ -145,7 +145,7 @@ impl Providers {
     ) -> Result<u64, ProviderError> {
         let ask = |provider| number(provider, method, params.clone());
         let questions: Vec<_> = self.all.iter().map(ask).collect();
-        let numbers = gather(questions, &self.lately(), has_most).await;
+        let numbers = gather(questions, &self.recently_late(), has_most).await;
         reached(&numbers).ok_or_else(|| trouble(numbers))
     }
 
@@ -154,7 +154,7 @@ impl Providers {
         let question = json!([{"to": self.contract, "data": Bytes::copy_from_slice(data)}, "latest"]);
         let ask = |provider| result(provider, question.clone());
         let questions: Vec<_> = self.all.iter().map(ask).collect();
-        let answers = gather(questions, &self.lately(), is_settled).await;
+        let answers = gather(questions, &self.recently_late(), is_settled).await;
         majority(&answers).cloned().ok_or_else(|| trouble(answers))
     }
 
@@ -163,7 +163,7 @@ impl Providers {
         let question = json!([self.contract, U64::from(block)]);
         let ask = |provider| balance(provider, question.clone());
         let questions: Vec<_> = self.all.iter().map(ask).collect();
-        let balances = gather(questions, &self.lately(), is_settled).await;
+        let balances = gather(questions, &self.recently_late(), is_settled).await;
         majority(&balances).copied()
     }
 
@@ -172,7 +172,7 @@ impl Providers {
         let question = json!([self.contract, U64::from(block)]);
         let ask = |provider| has_code(provider, question.clone());
         let questions: Vec<_> = self.all.iter().map(ask).collect();
-        let answers = gather(questions, &self.lately(), is_settled).await;
+        let answers = gather(questions, &self.recently_late(), is_settled).await;
         majority(&answers).copied()
     }
 
@@ -234,7 +234,7 @@ impl Chain for Providers {
             .iter()
             .map(|provider| events::read(provider, self.contract, (first, last)))
             .collect();
-        let blocks = gather(questions, &self.lately(), is_settled).await;
+        let blocks = gather(questions, &self.recently_late(), is_settled).await;
         self.late.lock().1.extend(late(&blocks));
         blocks
     }

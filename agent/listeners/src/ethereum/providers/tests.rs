@@ -262,8 +262,8 @@ async fn the_contract_of_another_channel_is_not_read() {
         &ours,
         Confirmations::Finalized,
     );
-    let trouble = providers.heads().await.remove(0).unwrap_err().to_string();
-    assert!(trouble.contains("was deployed for channel 0x00"), "{trouble}");
+    let failure = providers.heads().await.remove(0).unwrap_err().to_string();
+    assert!(failure.contains("was deployed for channel 0x00"), "{failure}");
 }
 
 /// Otherwise it would lose every race against the others, because each abandoned query closes its connection.
@@ -272,9 +272,9 @@ async fn late_provider_is_retried_during_long_catch_up() {
     let providers = Providers::new(Vec::new(), &contract(), Confirmations::Finalized);
     let silent = ProviderError::Silent("off".to_owned());
     providers.late.lock().1.insert(0, silent);
-    assert_eq!(providers.lately().len(), 1);
+    assert_eq!(providers.recently_late().len(), 1);
     advance(SLOW_PROVIDER_PENALTY).await;
-    assert!(providers.lately().is_empty());
+    assert!(providers.recently_late().is_empty());
 }
 
 /// Each redemption needs several such queries.

@@ -39,7 +39,7 @@ pub(crate) fn is_reached(heads: &[Result<u64, ProviderError>], missing: usize) -
         return true;
     }
     // The best case: all missing providers have newer blocks.
-    let most = half.checked_sub(missing).and_then(|place| known.get(place));
+    let most = half.checked_sub(missing).and_then(|index| known.get(index));
     let reached = known.get(half);
     most.zip(reached)
         .is_some_and(|(most, reached)| most - reached <= LAG_MAX)

@@ -68,7 +68,7 @@ struct ProviderHealth {
     head: Option<Fault>,
     /// The fault from the last query for events. Most rounds have no such query.
     blocks: Option<Fault>,
-    told: ReportedFaults<Discriminant<Fault>>,
+    reported: ReportedFaults<Discriminant<Fault>>,
 }
 
 impl ProviderHealth {
@@ -77,7 +77,7 @@ impl ProviderHealth {
             name,
             head: None,
             blocks: None,
-            told: ReportedFaults::new(),
+            reported: ReportedFaults::new(),
         }
     }
 
@@ -104,10 +104,10 @@ impl ProvidersHealth {
         let newest = known.max();
         for (provider, head) in self.0.iter_mut().zip(heads) {
             provider.head = match (head, &newest) {
-                (Err(trouble), _) => {
+                (Err(failure), _) => {
                     // Report only one fault per provider.
                     provider.blocks = None;
-                    Some(Fault::ProviderError(trouble.clone()))
+                    Some(Fault::ProviderError(failure.clone()))
                 }
                 (Ok(head), Some((newest, name))) if newest - head > LAG_MAX => Some(Fault::Lags {
                     blocks: newest - head,
@@ -134,7 +134,7 @@ impl ProvidersHealth {
                 // compare with.
                 (Err(ProviderError::Behind), _) | (Ok(_), None) => continue,
                 (Err(ProviderError::Pruned), _) => Some(Fault::Pruned { first }),
-                (Err(trouble), _) => Some(Fault::ProviderError(trouble.clone())),
+                (Err(failure), _) => Some(Fault::ProviderError(failure.clone())),
                 (Ok(answer), Some(agreed)) => (answer != agreed).then_some(Fault::Differs { first, last }),
             };
         }
@@ -150,7 +150,7 @@ impl ProvidersHealth {
     pub(crate) fn news(&mut self) -> Vec<String> {
         let news = self.0.iter_mut().filter_map(|provider| {
             let (kind, text) = provider.fault()?;
-            provider.told.note(Some(kind)).then_some(text)
+            provider.reported.note(Some(kind)).then_some(text)
         });
         news.collect()
     }
@@ -160,7 +160,7 @@ impl ProvidersHealth {
         let mut lines = Vec::new();
         for provider in &mut self.0 {
             let (kind, text) = provider.fault().unzip();
-            if provider.told.note(kind) {
+            if provider.reported.note(kind) {
                 lines.push(match text {
                     Some(text) => Err(text),
                     None => Ok(format!("provider {} agrees with the others again", provider.name)),
@@ -173,7 +173,7 @@ impl ProvidersHealth {
 
 fn text(name: &str, fault: &Fault) -> String {
     match fault {
-        Fault::ProviderError(trouble) => format!("provider {name} {trouble}"),
+        Fault::ProviderError(failure) => format!("provider {name} {failure}"),
         Fault::Pruned { first } => format!(
             "provider {name} has pruned the history of block {first}, and is ignored{NEXT}if the contract \
              was deployed later, set FirstBlock to its deployment block; otherwise use a provider that keeps \
@@ -249,8 +249,8 @@ mod tests {
         health.note_answers((7, 100), &[Err(ProviderError::Pruned), Ok(7)], None);
         let faults = health.faults();
         assert_eq!(faults.len(), 1);
-        let told = "provider a has pruned the history of block 7, and is ignored; next: if the contract";
-        assert!(faults[0].starts_with(told), "{faults:?}");
+        let reported = "provider a has pruned the history of block 7, and is ignored; next: if the contract";
+        assert!(faults[0].starts_with(reported), "{faults:?}");
         assert!(faults[0].contains("set FirstBlock"), "{faults:?}");
     }
 

@@ -1,11 +1,11 @@
 //! Decides which blocks to read next, and evaluates the providers' responses, without I/O.
 //!
 //! ```text
-//!                 heads ─► next(): blocks first to last ─► answers ─► judge()
-//! ┌─ Read: they follow; what has happened counts, then add()          │
+//!                 heads ─► next(): blocks first to last ─► answers ─► evaluate()
+//! ┌─ Read: the blocks extend the chain; report events, then add()     │
 //! ├─ TakeBack: the chain was reorganised; take_back() the last group ◄┤
 //! ├─ Again: too many blocks for the providers; fewer next time       ◄┤
-//! └─ Later: no majority; fewer blocks too if some do not answer      ◄┘
+//! └─ Later: no majority; fewer blocks too if some do not respond     ◄┘
 //! ```
 
 pub(crate) mod agreement;
@@ -71,7 +71,7 @@ impl Reader {
     }
 
     /// Evaluates the responses for the blocks of [`next`](Self::next).
-    pub(crate) fn judge(
+    pub(crate) fn evaluate(
         &mut self,
         (first, last): (u64, u64),
         answers: &[Result<Blocks, ProviderError>],

@@ -38,7 +38,7 @@ fn a_refusal_halves_the_range_until_one_block_is_left() {
     let mut lasts = Vec::new();
     while let Some(asked) = reader.next(5) {
         lasts.push(asked.1);
-        if reader.judge(asked, &[refused()]) == Verdict::Later {
+        if reader.evaluate(asked, &[refused()]) == Verdict::Later {
             break;
         }
     }
@@ -53,7 +53,7 @@ fn silent_providers_get_a_smaller_next_query() {
     for last in [5, 2, 0, 0] {
         let asked = reader.next(5).unwrap();
         assert_eq!(asked, (0, last));
-        assert_eq!(reader.judge(asked, &[silent()]), Verdict::Later);
+        assert_eq!(reader.evaluate(asked, &[silent()]), Verdict::Later);
     }
 }
 
@@ -66,14 +66,14 @@ fn timeout_based_limit_is_rarely_hit() {
         if asked.1 - asked.0 < 1000 {
             let read = blocks(asked, 0);
             assert_eq!(
-                reader.judge(asked, &[Ok(read.clone())]),
+                reader.evaluate(asked, &[Ok(read.clone())]),
                 Verdict::Read(read.clone())
             );
             reader.add(&read);
         } else {
             silences += 1;
             let silent = ProviderError::Silent("nothing has come".to_owned());
-            assert_eq!(reader.judge(asked, &[Err(silent)]), Verdict::Later);
+            assert_eq!(reader.evaluate(asked, &[Err(silent)]), Verdict::Later);
         }
     }
     assert!((5..15).contains(&silences), "{silences}");
@@ -86,7 +86,7 @@ fn a_refusal_does_not_count_against_a_majority() {
     let asked = reader.next(5).unwrap();
     let good = blocks(asked, 3);
     let answers = [refused(), Ok(good.clone()), Ok(good.clone())];
-    assert_eq!(reader.judge(asked, &answers), Verdict::Read(good));
+    assert_eq!(reader.evaluate(asked, &answers), Verdict::Read(good));
 }
 
 #[test]
@@ -94,10 +94,10 @@ fn range_shrinks_when_there_are_too_many_events() {
     let mut reader = reader(0);
     let many = EVENTS_MAX + 1;
     let asked = reader.next(5).unwrap();
-    assert_eq!(reader.judge(asked, &[Ok(blocks(asked, many))]), Verdict::Again);
+    assert_eq!(reader.evaluate(asked, &[Ok(blocks(asked, many))]), Verdict::Again);
     let fewer = reader.next(5).unwrap();
     assert!(fewer.1 < asked.1);
     // A single block cannot be split.
     let one = blocks((0, 0), many);
-    assert_eq!(reader.judge((0, 0), &[Ok(one.clone())]), Verdict::Read(one));
+    assert_eq!(reader.evaluate((0, 0), &[Ok(one.clone())]), Verdict::Read(one));
 }

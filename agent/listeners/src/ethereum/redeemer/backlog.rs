@@ -53,7 +53,7 @@ impl Backlog {
     }
 
     /// Starts a full rescan if one is due.
-    pub(super) fn look_again(&mut self, now: Instant) {
+    pub(super) fn rescan_if_due(&mut self, now: Instant) {
         if *self.again_at.get_or_insert(now + RESCAN_INTERVAL) <= now {
             self.again_at = Some(now + RESCAN_INTERVAL);
             self.restart();
@@ -137,12 +137,12 @@ mod tests {
     #[test]
     fn unconfirmed_payment_is_retried_after_rescan() {
         let (mut backlog, released, now) = (Backlog::default(), RangeSet::default(), Instant::now());
-        backlog.look_again(now);
+        backlog.rescan_if_due(now);
         fill(&mut backlog, &released, 3, |_| 1);
         backlog.remove(1);
-        backlog.look_again(now + RESCAN_INTERVAL / 2);
+        backlog.rescan_if_due(now + RESCAN_INTERVAL / 2);
         assert!(backlog.take(&released, 3, 256).is_empty());
-        backlog.look_again(now + RESCAN_INTERVAL);
+        backlog.rescan_if_due(now + RESCAN_INTERVAL);
         fill(&mut backlog, &released, 3, |_| 1);
         assert_eq!(backlog.largest(0, 9), [0, 1, 2]);
     }

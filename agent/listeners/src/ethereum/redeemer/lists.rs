@@ -17,7 +17,7 @@ use crate::ethereum::deposits::Escrow;
 use crate::ethereum::key::Key;
 
 /// Delay after a rejected signature.
-const PAUSE: Duration = Duration::from_mins(1);
+const RETRY_DELAY: Duration = Duration::from_mins(1);
 
 /// Signs each new voter list for an asset's contract, using this voter's key from the previous list. Runs until the
 /// replica stops.
@@ -33,11 +33,11 @@ pub(crate) async fn sign_all(service: &Service, escrow: &Escrow, keys: &[Key]) -
         };
         for (number, signature) in missing {
             if !submit(service, escrow, number, signature).await? {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
         // An embargo can end without a new block.
-        if matches!(timeout(PAUSE, position.changed()).await, Ok(Err(_))) {
+        if matches!(timeout(RETRY_DELAY, position.changed()).await, Ok(Err(_))) {
             return Err(ListenError::Cancelled);
         }
     }

@@ -1,7 +1,7 @@
 //! Redemptions: the contract pays out the amounts that accounts redeem on the channel.
 //!
 //! ```text
-//! Redeemed ─► this voter's signature ─► channel ─► those of all voters ─► contract, by whoever's turn it is
+//! Redeemed ─► this voter's signature ─► channel ─► all voters' signatures ─► contract, agents take turns
 //!    all, in their order                                           the largest first
 //! ```
 //!
@@ -49,13 +49,13 @@ use super::rpc::ProviderError;
 use backlog::Backlog;
 use complete::complete;
 use embargo::Embargo;
-use payer::{Outcome, PayError, TOGETHER_MAX};
+use payer::{BATCH_MAX, Outcome, PayError};
 use schedule::{Job, Schedule};
 
 pub(crate) use payer::Payer;
 
 /// Number of redemptions processed per batch.
-const TOGETHER: usize = 256;
+const BATCH_SIZE: usize = 256;
 /// Number of signatures submitted concurrently.
 const SUBMITTED_MAX: usize = 64;
 /// Interval between checks. Redemptions that arrive in between are signed together.
@@ -135,9 +135,9 @@ impl Redeemer {
                     has_more = self.sign(&now.released).await?;
                 }
                 if self.payer.is_some() && next_payment <= Instant::now() {
-                    if let Err(trouble) = self.pay(&now.released).await {
+                    if let Err(failure) = self.pay(&now.released).await {
                         tracing::warn!(
-                            "cannot submit calls to the contract of {}: {trouble}",
+                            "cannot submit calls to the contract of {}: {failure}",
                             self.escrow.asset
                         );
                     }
@@ -196,14 +196,14 @@ impl Redeemer {
             self.signed_by = address;
             self.backlog.restart();
         }
-        self.backlog.look_again(Instant::now());
+        self.backlog.rescan_if_due(Instant::now());
         let asset = &self.escrow.asset;
         let end = self
             .service
             .replica
             .read(|state| asset::next_redemption(state, asset));
-        let numbers = self.backlog.take(released, end.map_err(failed)?, TOGETHER);
-        let has_more = numbers.len() == TOGETHER;
+        let numbers = self.backlog.take(released, end.map_err(failed)?, BATCH_SIZE);
+        let has_more = numbers.len() == BATCH_SIZE;
         let open = self.read(numbers).map_err(failed)?;
         for open in &open {
             self.backlog.add(open.number, open.amount);
@@ -302,7 +302,7 @@ impl Redeemer {
         let calls: Vec<Call> = if let Some(call) = self.new_voters(contract) {
             vec![call]
         } else {
-            let largest = self.backlog.largest(self.skipped, TOGETHER);
+            let largest = self.backlog.largest(self.skipped, BATCH_SIZE);
             let open = self.read(largest)?.into_iter();
             open.filter_map(|open| release_call(&open, contract)).collect()
         };
@@ -318,15 +318,15 @@ impl Redeemer {
         let (count, now) = (contract.voters.len(), Instant::now());
         let mut due = Vec::new();
         for (job, data) in calls {
-            if due.len() < TOGETHER_MAX && self.schedule.has_come(job, place, count, now) {
+            if due.len() < BATCH_MAX && self.schedule.has_come(job, place, count, now) {
                 self.schedule.tried(job, now);
                 due.push((job, data));
             }
         }
         // Smaller redemptions get their turn while the largest are waiting.
-        let is_last = self.backlog.largest(self.skipped + TOGETHER, 1).is_empty();
+        let is_last = self.backlog.largest(self.skipped + BATCH_SIZE, 1).is_empty();
         self.skipped = if due.is_empty() && !is_last {
-            self.skipped + TOGETHER
+            self.skipped + BATCH_SIZE
         } else {
             0
         };

@@ -20,7 +20,7 @@ use crate::ethereum::providers::Providers;
 use crate::ethereum::rpc::ProviderError;
 
 /// Maximum number of pending transactions.
-pub(super) const TOGETHER_MAX: usize = 32;
+pub(super) const BATCH_MAX: usize = 32;
 /// Ethereum's gas limit per transaction (EIP-7825).
 const GAS_MAX: u64 = 1 << 24;
 /// Key of [`PendingTransactions`] in the listener's store.
@@ -234,7 +234,7 @@ impl Payer {
                 tracing::debug!("the contract would revert a call: {why}");
                 Ok(None)
             }
-            Err(trouble) => Err(trouble),
+            Err(failure) => Err(failure),
         }
     }
 }

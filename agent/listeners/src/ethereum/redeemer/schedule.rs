@@ -39,11 +39,11 @@ impl Schedule {
         }
     }
 
-    /// Returns whether it is this agent's turn. `place` is its index among the voters, if it is a voter.
-    pub(super) fn has_come(&mut self, job: Job, place: Option<usize>, voters: usize, now: Instant) -> bool {
+    /// Returns whether it is this agent's turn. `index` is its index among the voters, if it is a voter.
+    pub(super) fn has_come(&mut self, job: Job, index: Option<usize>, voters: usize, now: Instant) -> bool {
         let length = self.length;
         let due = self.due.entry(job).or_insert_with(|| {
-            let before = place.map_or(voters, |place| before(job.number(), place, voters));
+            let before = index.map_or(voters, |index| before(job.number(), index, voters));
             now + length * u32::try_from(before).unwrap_or(u32::MAX)
         });
         *due <= now
@@ -60,10 +60,10 @@ impl Schedule {
     }
 }
 
-/// How many voters have their turn earlier than the one at `place`.
-fn before(number: u64, place: usize, voters: usize) -> usize {
+/// How many voters have their turn earlier than the one at `index`.
+fn before(number: u64, index: usize, voters: usize) -> usize {
     let first = usize::try_from(number % voters.max(1) as u64).unwrap_or_default();
-    (place + voters - first) % voters.max(1)
+    (index + voters - first) % voters.max(1)
 }
 
 #[cfg(test)]
@@ -74,8 +74,8 @@ mod tests {
 
     #[test]
     fn first_voter_rotates_per_job_and_others_wait() {
-        assert_eq!([0, 1, 2, 3].map(|place| before(4, place, 4)), [0, 1, 2, 3]);
-        assert_eq!([0, 1, 2, 3].map(|place| before(7, place, 4)), [1, 2, 3, 0]);
+        assert_eq!([0, 1, 2, 3].map(|index| before(4, index, 4)), [0, 1, 2, 3]);
+        assert_eq!([0, 1, 2, 3].map(|index| before(7, index, 4)), [1, 2, 3, 0]);
         let (mut schedule, now) = (Schedule::new(LENGTH), Instant::now());
         assert!(schedule.has_come(Job::Release(7), Some(3), 4, now));
         assert!(!schedule.has_come(Job::Release(8), Some(3), 4, now));

@@ -14,7 +14,7 @@ use tower::Service;
 
 use super::ANSWER_BYTES_MAX;
 
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const TOO_MANY_REQUESTS: u16 = 429;
 
 /// The client for one URL. Cheap to clone.
@@ -27,7 +27,7 @@ pub(super) struct Http {
 impl Http {
     pub(super) fn new(url: Url) -> Result<Self, String> {
         let client = Client::builder()
-            .connect_timeout(CONNECT_TIME_MAX)
+            .connect_timeout(CONNECT_TIMEOUT)
             // Only the configured server may respond.
             .redirect(Policy::none());
         // Plain HTTP needs no CA certificates, which a minimal image may lack.

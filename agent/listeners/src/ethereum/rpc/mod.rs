@@ -31,11 +31,11 @@ use websocket::Websocket;
 /// Maximum response size, enough for the logs of some ten thousand deposits.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Timeout of a call, including a new connection.
-const CALL_TIME_MAX: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Minimum backoff after a rate limit.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// Maximum length of a provider's error text when it is quoted.
-const WORDS_MAX: usize = 160;
+const ERROR_CHARS_MAX: usize = 160;
 /// Statuses with which providers refuse a request that is too large for them.
 const REFUSALS: [u16; 2] = [400, 413];
 /// Error code for rate limits, and for queries that are too large.
@@ -89,7 +89,7 @@ pub struct Provider {
     url: Url,
     client: Mutex<Option<RpcClient>>,
     /// End of the current rate limit backoff.
-    rests_until: parking_lot::Mutex<Option<Instant>>,
+    backoff_until: parking_lot::Mutex<Option<Instant>>,
     /// Maximum number of blocks per request to this provider.
     pub(crate) span: AtomicU64,
     /// Whether this provider has confirmed that the contract belongs to the channel.
@@ -126,7 +126,7 @@ impl Provider {
             name: format!("{}://{}{port}", url.scheme(), url.host_str()?),
             url,
             client: Mutex::default(),
-            rests_until: parking_lot::Mutex::default(),
+            backoff_until: parking_lot::Mutex::default(),
             span: AtomicU64::new(u64::MAX),
             knows_contract: AtomicBool::new(false),
         })
@@ -146,26 +146,26 @@ impl Provider {
         if let Some(rest) = self.rest() {
             return Err(ProviderError::Busy(rest));
         }
-        let late = |_| ProviderError::Silent(format!("timed out after {CALL_TIME_MAX:?}"));
-        let answer = timeout(CALL_TIME_MAX, self.ask(method, params)).await;
-        let trouble = match answer.map_err(late)? {
+        let late = |_| ProviderError::Silent(format!("timed out after {CALL_TIMEOUT:?}"));
+        let answer = timeout(CALL_TIMEOUT, self.ask(method, params)).await;
+        let failure = match answer.map_err(late)? {
             Ok(answer) => return Ok(answer),
             Err(error) => read(&error),
         };
-        if let ProviderError::Busy(rest) = trouble {
-            *self.rests_until.lock() = Some(Instant::now() + rest);
+        if let ProviderError::Busy(rest) = failure {
+            *self.backoff_until.lock() = Some(Instant::now() + rest);
         }
-        Err(trouble)
+        Err(failure)
     }
 
     /// Like [`call`](Self::call), but waits out a rate limit. Used for queries with many calls, which would otherwise
     /// all be repeated.
-    pub(crate) async fn insist<R: RpcRecv>(
+    pub(crate) async fn call_with_retry<R: RpcRecv>(
         &self,
         method: &'static str,
         params: Value,
     ) -> Result<R, ProviderError> {
-        let end = Instant::now() + CALL_TIME_MAX;
+        let end = Instant::now() + CALL_TIMEOUT;
         loop {
             match self.call(method, params.clone()).await {
                 Err(ProviderError::Busy(rest)) if Instant::now() + rest < end => sleep(rest).await,
@@ -176,19 +176,19 @@ impl Provider {
 
     /// Returns the remaining backoff.
     fn rest(&self) -> Option<Duration> {
-        let until = (*self.rests_until.lock())?;
+        let until = (*self.backoff_until.lock())?;
         let rest = until.checked_duration_since(Instant::now());
         rest.filter(|rest| !rest.is_zero())
     }
 
     async fn ask<R: RpcRecv>(&self, method: &'static str, params: Value) -> Result<R, TransportError> {
         let client = self.connect().await?;
-        let mut doubt = ReconnectGuard {
+        let mut guard = ReconnectGuard {
             client: &self.client,
             is_answered: false,
         };
         let answer = client.request::<Value, R>(method, params).await;
-        doubt.is_answered = match &answer {
+        guard.is_answered = match &answer {
             Err(RpcError::Transport(kind)) => kind.is_http_error(),
             _ => true,
         };
@@ -213,7 +213,7 @@ impl Provider {
 }
 
 fn read(error: &TransportError) -> ProviderError {
-    if let Some(rest) = rest_after(error) {
+    if let Some(rest) = backoff_after(error) {
         return ProviderError::Busy(rest);
     }
     match error {
@@ -232,7 +232,7 @@ fn read(error: &TransportError) -> ProviderError {
 }
 
 /// Returns the backoff after a rate limit, at most five minutes.
-fn rest_after(error: &TransportError) -> Option<Duration> {
+fn backoff_after(error: &TransportError) -> Option<Duration> {
     let is_asked_too_often = match error {
         RpcError::ErrorResp(payload) => {
             is_about_rate(&payload.message) || (payload.is_retry_err() && payload.code != LIMIT_EXCEEDED)
@@ -257,5 +257,5 @@ fn is_about_rate(text: &str) -> bool {
 /// Truncates a provider's text to one line.
 fn words(text: &str) -> String {
     let text = text.chars().map(|c| if c.is_control() { ' ' } else { c });
-    text.take(WORDS_MAX).collect()
+    text.take(ERROR_CHARS_MAX).collect()
 }

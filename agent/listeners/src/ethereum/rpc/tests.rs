@@ -92,8 +92,8 @@ async fn rate_limited_provider_is_not_called_during_backoff() {
     let address = answering(vec![limit, http_answer(200, "", GOOD)]).await;
     let provider = Provider::new(&format!("http://{address}")).unwrap();
     for _ in 0..2 {
-        let trouble = provider.insist::<String>("eth_chainId", json!([])).await;
-        assert!(matches!(trouble, Err(ProviderError::Busy(_))), "{trouble:?}");
+        let failure = provider.call_with_retry::<String>("eth_chainId", json!([])).await;
+        assert!(matches!(failure, Err(ProviderError::Busy(_))), "{failure:?}");
     }
     assert_eq!(
         ProviderError::Busy(Duration::from_millis(99_001)).to_string(),
@@ -106,7 +106,7 @@ async fn short_backoff_is_awaited_within_a_query() {
     let limit = http_answer(429, "retry-after: 1\r\n", "");
     let address = answering(vec![limit.clone(), limit, http_answer(200, "", GOOD)]).await;
     let provider = Provider::new(&format!("http://{address}")).unwrap();
-    let answer = provider.insist::<String>("eth_chainId", json!([])).await;
+    let answer = provider.call_with_retry::<String>("eth_chainId", json!([])).await;
     assert_eq!(answer, Ok("0x1".to_owned()));
 }
 
@@ -192,12 +192,12 @@ async fn url_secrets_do_not_appear_in_errors() {
     for scheme in ["http", "ws"] {
         let provider = Provider::new(&format!("{scheme}://{address}/v3/secret")).unwrap();
         assert_eq!(provider.name(), format!("{scheme}://{address}"));
-        let trouble = provider
+        let failure = provider
             .call::<String>("eth_chainId", json!([]))
             .await
             .unwrap_err();
-        assert!(matches!(trouble, ProviderError::Silent(_)), "{trouble}");
-        assert!(!trouble.to_string().contains("secret"), "{trouble}");
+        assert!(matches!(failure, ProviderError::Silent(_)), "{failure}");
+        assert!(!failure.to_string().contains("secret"), "{failure}");
     }
 }
 

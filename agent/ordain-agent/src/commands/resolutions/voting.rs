@@ -13,7 +13,7 @@ use crate::commands::Votes;
 use crate::format::{duration, short};
 
 /// How long to wait for the block that contains a vote. This normally takes seconds.
-const VOTE_TIME_MAX: Duration = Duration::from_secs(10);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// New resolutions are given by type and body, existing ones by id.
@@ -44,7 +44,7 @@ pub(super) async fn vote(
     };
     let begin = Instant::now();
     let mut resolution = api.vote(request).await?.into_inner();
-    while !is_settled(&resolution) && begin.elapsed() < VOTE_TIME_MAX {
+    while !is_settled(&resolution) && begin.elapsed() < VOTE_TIMEOUT {
         sleep(POLL_INTERVAL).await;
         let request = ResolutionRequest {
             channel: channel.to_owned(),

@@ -19,8 +19,8 @@ use crate::demo::{POLL_INTERVAL, TIMEOUT};
 /// Chain id of Anvil.
 pub(super) const CHAIN: u64 = 31_337;
 const PROGRAM: &str = "anvil";
-const START_TIME_MAX: Duration = Duration::from_secs(20);
-const END_TIME_MAX: Duration = Duration::from_secs(5);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Wei in a unit of the asset.
 const UNIT: u128 = 1_000_000_000;
 /// `deposit(bytes32)`.
@@ -52,7 +52,7 @@ impl Drop for Anvil {
     fn drop(&mut self) {
         // The npm wrapper stops the node only on SIGTERM. The process is killed if it does not exit in time.
         let _ = self.process.signal(Signal::TERM);
-        let _ = self.process.wait_for_end(END_TIME_MAX);
+        let _ = self.process.wait_for_end(STOP_TIMEOUT);
     }
 }
 
@@ -94,7 +94,7 @@ impl Anvil {
     }
 
     async fn wait(&self) -> Result<(), Failure> {
-        let deadline = Instant::now() + START_TIME_MAX;
+        let deadline = Instant::now() + STARTUP_TIMEOUT;
         while let Err(failure) = self.ask("eth_chainId", json!([])).await {
             if Instant::now() > deadline || !matches!(self.process.ended(), Ok(None)) {
                 let lines = self.process.log().last_lines(5).join("\n");
@@ -107,7 +107,7 @@ impl Anvil {
 
     async fn ask(&self, method: &'static str, params: Value) -> Result<Value, Failure> {
         let answer = self.provider.call(method, params).await;
-        answer.map_err(|trouble| Failure::new(format!("{PROGRAM} {trouble}")))
+        answer.map_err(|cause| Failure::new(format!("{PROGRAM} {cause}")))
     }
 
     /// Returns the receipt of a transaction once it is in a block.

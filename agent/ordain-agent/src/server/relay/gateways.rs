@@ -32,7 +32,7 @@ use crate::config::{GatewayConfig, RelayConfig};
 /// Maximum number of sessions read at a time.
 const SESSIONS_MAX: usize = 1000;
 /// Longer than the 5 s grace period for requests in flight.
-const STOP_TIME_MAX: Duration = Duration::from_secs(7);
+const STOP_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The gateways of a member on one channel.
 pub(crate) struct Gateways {
@@ -254,7 +254,7 @@ impl Gateways {
 }
 
 async fn stop(relays: &Relays) {
-    within(STOP_TIME_MAX, relays.stop()).await;
+    within(STOP_TIMEOUT, relays.stop()).await;
 }
 
 /// Limits the time to stop: a gateway's final write blocks while the disk is full, but the agent must still exit.

@@ -24,7 +24,7 @@ use crate::config::RelayConfig;
 /// Subfolder of the channel's folder that stores served requests.
 const FOLDER: &str = "relays";
 /// Longer than the 5 s grace period for requests in flight.
-const STOP_TIME_MAX: Duration = Duration::from_secs(7);
+const STOP_TIMEOUT: Duration = Duration::from_secs(7);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counts {
@@ -121,12 +121,12 @@ impl Miner {
 
     /// Stops the miner, with a timeout.
     pub(crate) async fn stop(&self) {
-        match timeout(STOP_TIME_MAX, self.relays.stop(Ct::new())).await {
+        match timeout(STOP_TIMEOUT, self.relays.stop(Ct::new())).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!("the relay miner did not stop cleanly: {error}"),
             Err(_) => {
                 tracing::warn!(
-                    "the relay miner did not stop within {STOP_TIME_MAX:?}; exiting without waiting for it"
+                    "the relay miner did not stop within {STOP_TIMEOUT:?}; exiting without waiting for it"
                 );
             }
         }

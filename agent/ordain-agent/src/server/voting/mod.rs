@@ -71,11 +71,11 @@ impl VotingStatus {
             voting.count(&resolution);
         }
         let replica = member.replica();
-        replica.read(|state| voting.look_at_escrows(state, replica.channel()))?;
+        replica.read(|state| voting.check_escrows(state, replica.channel()))?;
         Ok(voting)
     }
 
-    fn look_at_escrows(&mut self, state: &StateTx<'_>, channel: &ChannelTag) {
+    fn check_escrows(&mut self, state: &StateTx<'_>, channel: &ChannelTag) {
         let setup = setup::current(state);
         for asset in &setup.assets {
             if let Some(contract) = release::contract_of(state, &setup, channel, &asset.name) {

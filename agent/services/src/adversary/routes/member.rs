@@ -106,7 +106,7 @@ impl Episode {
         steps.add(self.lines[at].member.go_on(&context));
         let own = self.lines[at].member.record().part;
         for request in &steps.ledger.decided {
-            self.world.tell(|| format!("payment channel {at}: {request:?}"));
+            self.world.trace(|| format!("payment channel {at}: {request:?}"));
             if let Some(Change::AddLock(lock)) = &request.change
                 && request.part == own
                 && let Ok(hash) = Hash::try_from(&lock.hash[..])

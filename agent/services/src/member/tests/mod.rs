@@ -25,7 +25,7 @@ const PAYMENTS: usize = 10;
 const DEPOSIT: u64 = 2000;
 const CUTS_MAX: u64 = 25;
 /// Maximum number of scenarios that run concurrently.
-const TOGETHER_MAX: usize = 8;
+const CONCURRENT_MAX: usize = 8;
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -34,19 +34,19 @@ struct Agent {
     orderer: SocketAddr,
     /// Holds the agent's own records. The state is rebuilt at each start.
     disk: Disk,
-    life: TaskGroup,
+    tasks: TaskGroup,
     replica: Replica,
     payments: Payments,
 }
 
 impl Agent {
     async fn start(settings: MemberSettings, orderer: SocketAddr, disk: Disk) -> Self {
-        let (life, client, own) = (TaskGroup::default(), client(&[orderer]), crash::open(&disk));
+        let (tasks, client, own) = (TaskGroup::default(), client(&[orderer]), crash::open(&disk));
         let (state, rules) = (crash::open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), own.clone(), life.clone()).unwrap();
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &tasks).unwrap();
+        let submitter = Submitter::start(client, replica.clone(), own.clone(), tasks.clone()).unwrap();
         let started = start_payments(
-            &life,
+            &tasks,
             &settings,
             "bank",
             (&replica, &submitter, own),
@@ -58,7 +58,7 @@ impl Agent {
             settings,
             orderer,
             disk,
-            life,
+            tasks,
             replica,
         }
     }
@@ -71,7 +71,7 @@ impl Agent {
     }
 
     async fn restart(&mut self, seed: u64) {
-        self.life.end().await;
+        self.tasks.end().await;
         let disk = self.disk.survivor(seed);
         *self = Self::start(self.settings.clone(), self.orderer, disk).await;
     }
@@ -190,7 +190,7 @@ async fn rejected_payment_channel_is_removed_on_both_sides() {
         }
     }
     for agent in [alice, bob] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }
 
@@ -201,7 +201,7 @@ async fn payment_channel_is_closed_only_once_in_a_block() {
     let agents = agents(address).await;
     let id = open_between(&agents).await;
     let [before, partner] = agents;
-    before.life.end().await;
+    before.tasks.end().await;
     let agent = Agent::start(before.settings, address, before.disk.survivor(0)).await;
     let closed = timeout(TIMEOUT, agent.payments.close(&id)).await;
     closed.expect("completes in time").unwrap();
@@ -209,7 +209,7 @@ async fn payment_channel_is_closed_only_once_in_a_block() {
     let channel = channel.unwrap().expect("its window is open");
     assert!(channel.dispute.is_some());
     for agent in [agent, partner] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }
 
@@ -256,7 +256,7 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
     }
     check(agents[0].balance(&alice()), agents[0].balance(&bob()), made);
     for agent in &agents {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
     steps
 }
@@ -283,6 +283,6 @@ async fn reported_payment_applies_once_after_any_power_cut() {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "{cut:?}: it does not come to an end");
     });
-    let stories = stream::iter(stories).buffer_unordered(TOGETHER_MAX);
+    let stories = stream::iter(stories).buffer_unordered(CONCURRENT_MAX);
     stories.collect::<Vec<()>>().await;
 }

@@ -38,7 +38,7 @@ async fn restored_member_waits_for_partners_latest_state() {
     let newest = bob.payments.newest(&id).unwrap().expect("a state");
     let newest = LedgerState::decode(newest.body).unwrap();
     for agent in [&alice, &bob] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 
     mark_restored(&crash::open(&backup)).await.unwrap();
@@ -49,7 +49,7 @@ async fn restored_member_waits_for_partners_latest_state() {
     let alice = Agent::start(alice.settings, address, alice.disk.survivor(0)).await;
     assert_eq!(first_shown(&bob, &id).await, newest.version);
     for agent in [alice, bob] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }
 
@@ -61,10 +61,10 @@ async fn unrecorded_channel_closes_with_partners_latest_state() {
     let id = open_between(&agents).await;
     let [alice, bob] = agents;
     alice.payments.pay(&id, EURO, 1, Bytes::new()).await.unwrap();
-    bob.life.end().await;
+    bob.tasks.end().await;
     let bob = Agent::start(bob.settings, address, Disk::default()).await;
     assert_eq!(first_shown(&bob, &id).await, 1);
     for agent in [alice, bob] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }

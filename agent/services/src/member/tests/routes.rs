@@ -94,7 +94,7 @@ impl Route {
     }
 
     async fn end(self) {
-        join_all(self.agents.iter().map(|agent| agent.life.end())).await;
+        join_all(self.agents.iter().map(|agent| agent.tasks.end())).await;
     }
 }
 
@@ -267,6 +267,6 @@ async fn routed_payment_arrives_once_after_any_power_cut() {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "{cut:?}: it does not come to an end");
     });
-    let stories = stream::iter(stories).buffer_unordered(TOGETHER_MAX);
+    let stories = stream::iter(stories).buffer_unordered(CONCURRENT_MAX);
     stories.collect::<Vec<()>>().await;
 }
