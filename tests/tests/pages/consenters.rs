@@ -264,7 +264,7 @@ fn edited_bft_config_is_completed_or_refused_immediately() {
 
     let add = format!("ordain config add-consenter $NODE4 --tls-cert orderer4/tls/server.crt {as_admin}");
     let wrong = format!("{add} --identity OrdererMSP:$(ls $ORDERERS/signcerts/*)");
-    network.assert_fails(&wrong, "another enrolment key than the node");
+    network.assert_fails(&wrong, "a different enrolment key than the node");
     network.run(&format!("{add} --identity OrdererMSP:{}", certificate(4)));
     network.assert_orders_with_bft();
 }

@@ -17,7 +17,7 @@ use super::{Failure, admin_tls, output};
 /// Requests are few, and one of them may read a large block.
 const THREADS: usize = 2;
 /// Timeout for probing whether the admin listeners use TLS, which the connection file may not specify.
-const ADMIN_TIME_MAX: Duration = Duration::from_secs(1);
+const ADMIN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Browse a channel in a web console.
 ///
@@ -119,7 +119,7 @@ impl Args {
 
 /// The operations and admin listeners that the connection file names.
 async fn listeners(connection: &ConnectionFile) -> Result<Nodes, Failure> {
-    let admin_tls = timeout(ADMIN_TIME_MAX, admin_tls::of(connection, None)).await;
+    let admin_tls = timeout(ADMIN_PROBE_TIMEOUT, admin_tls::of(connection, None)).await;
     Nodes::of_file(&ConnectionFile {
         admin_tls: admin_tls.unwrap_or(Ok(None))?,
         ..connection.clone()

@@ -89,7 +89,7 @@ impl Tree<'_> {
 
     fn detail(&self, f: &mut fmt::Formatter<'_>, detail: &Detail, indent: &str) -> fmt::Result {
         let Detail { name, old, new } = detail;
-        let said = |text: &String| {
+        let labelled = |text: &String| {
             if text.is_empty() {
                 name.clone()
             } else {
@@ -116,12 +116,12 @@ impl Tree<'_> {
             (Some(old), None) => writeln!(
                 f,
                 "{indent}{}",
-                self.coloured(ChangeKind::Removed, &format!("- {}", said(old)))
+                self.coloured(ChangeKind::Removed, &format!("- {}", labelled(old)))
             ),
             (None, Some(new)) => writeln!(
                 f,
                 "{indent}{}",
-                self.coloured(ChangeKind::Added, &format!("+ {}", said(new)))
+                self.coloured(ChangeKind::Added, &format!("+ {}", labelled(new)))
             ),
             (None, None) => Ok(()),
         }

@@ -89,22 +89,22 @@ pub async fn wait_until_ordered(
         ..Seek::follow(Position::Number(first))
     };
     let mut stream = DeliverStream::new(connection, signer.clone(), seek, Resume::default());
-    let look = async {
+    let search = async {
         loop {
             let block = stream.next().await?.ok_or_else(|| DeliverError::Malformed {
                 reason: "the block stream ended unexpectedly".to_owned(),
             })?;
-            if let Some(ordered) = judge(&block, update)? {
+            if let Some(ordered) = find_update(&block, update)? {
                 return Ok(ordered);
             }
         }
     };
-    let in_time = tokio::time::timeout(time_max, look).await;
+    let in_time = tokio::time::timeout(time_max, search).await;
     in_time.unwrap_or(Err(WaitError::Timeout { time_max }))
 }
 
 /// Whether `sealed` has `update`. Fails if it has another update that makes this one invalid.
-fn judge(sealed: &SealedBlock, update: &UpdateEnvelope) -> Result<Option<OrderedUpdate>, WaitError> {
+fn find_update(sealed: &SealedBlock, update: &UpdateEnvelope) -> Result<Option<OrderedUpdate>, WaitError> {
     let number = sealed.number();
     let decoded = sealed.decode()?;
     if !block::is_config_block(&decoded) {
@@ -112,14 +112,14 @@ fn judge(sealed: &SealedBlock, update: &UpdateEnvelope) -> Result<Option<Ordered
     }
     let read = ConfigBlock::read(&decoded).map_err(|source| WaitError::Block { number, source })?;
     let sequence = ConfigSeq(read.config.sequence);
-    if read.last_update.is_some_and(|last| holds(&last, update)) {
+    if read.last_update.is_some_and(|last| is_same_update(&last, update)) {
         return Ok(Some(OrderedUpdate { number, sequence }));
     }
     refuse_if_stale(number, &decoded, update).map(|()| None)
 }
 
 /// Compares the update alone: another client may have submitted it with more signatures.
-fn holds(last: &Envelope, update: &UpdateEnvelope) -> bool {
+fn is_same_update(last: &Envelope, update: &UpdateEnvelope) -> bool {
     let opened = Opened::open(last.encode_to_vec().into());
     let content = opened
         .ok()

@@ -32,7 +32,7 @@ pub(super) struct Ignored {
 }
 
 /// Keys of type [`ObsoleteSection`], which are never suggested.
-const GONE: [&str; 1] = ["Kafka"];
+const OBSOLETE_KEYS: [&str; 1] = ["Kafka"];
 
 /// A unitless batch timeout below this value was almost certainly meant as seconds.
 const NANOSECONDS_MIN: i128 = 1_000_000;
@@ -221,7 +221,10 @@ fn unknown(written: &str, keys: &[&'static str]) -> String {
 }
 
 fn offered(keys: &[&'static str]) -> Vec<&'static str> {
-    keys.iter().copied().filter(|key| !GONE.contains(key)).collect()
+    keys.iter()
+        .copied()
+        .filter(|key| !OBSOLETE_KEYS.contains(key))
+        .collect()
 }
 
 /// A section of the file: a table of `field: type = "Key"`.

@@ -24,7 +24,7 @@ enum InferredScalar {
 }
 
 impl Scalar<'_> {
-    fn look(&self) -> InferredScalar {
+    fn infer(&self) -> InferredScalar {
         if self.quoted {
             return InferredScalar::Text;
         }
@@ -47,7 +47,7 @@ impl Scalar<'_> {
 
     /// Converts to an integer: fractions are truncated, true is 1, and an empty string is 0.
     pub(super) fn whole(&self) -> Option<i128> {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Bool(value) => Some(value.into()),
             InferredScalar::Integer(value) => Some(value),
             InferredScalar::Float(value) => cut_off(value),
@@ -60,7 +60,7 @@ impl Scalar<'_> {
 
     /// As an integer, or a size such as `512kb` or `99 MB`.
     pub(super) fn size(&self) -> Option<i128> {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Text => self.whole().or_else(|| size(self.text)),
             _ => self.whole(),
         }
@@ -68,7 +68,7 @@ impl Scalar<'_> {
 
     /// As a bool; also a number, where 0 is false, or `t`, `f` and similar. Not `yes`, `no`, `on`, `off`.
     pub(super) fn bool(&self) -> Option<bool> {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Bool(value) => Some(value),
             InferredScalar::Integer(value) => Some(value != 0),
             InferredScalar::Float(value) => Some(value != 0.0),
@@ -82,7 +82,7 @@ impl Scalar<'_> {
 
     /// As a duration: `1m30s`, or a number of nanoseconds.
     pub(super) fn duration(&self) -> Option<GoDuration> {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Text => self.text.parse().ok(),
             _ => i64::try_from(self.whole()?).ok().map(GoDuration::from_nanos),
         }
@@ -90,7 +90,7 @@ impl Scalar<'_> {
 
     /// As a string. Plain numbers are normalised: `0x10` becomes `16`.
     pub(super) fn text(&self) -> String {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Bool(value) => u8::from(value).to_string(),
             InferredScalar::Integer(value) => value.to_string(),
             InferredScalar::Float(value) => value.to_string(),

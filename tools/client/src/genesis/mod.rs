@@ -259,8 +259,8 @@ fn read_org(
         msp_id: org.msp_id.clone(),
         source,
     })?;
-    let said = folder.warnings.iter();
-    warnings.extend(said.map(|warning| format!("organisation {}: {warning}", org.name)));
+    let folder_warnings = folder.warnings.iter();
+    warnings.extend(folder_warnings.map(|warning| format!("organisation {}: {warning}", org.name)));
     Ok(Organization {
         name: org.name.clone(),
         msp: folder.to_wire(),

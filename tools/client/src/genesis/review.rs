@@ -30,7 +30,7 @@ const APPLICATION_CAPABILITIES: [&str; 6] = ["V1_1", "V1_2", "V1_3", "V1_4_2", "
 pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
     let mut review = Review::default();
     if let Err(error) = ChannelId::parse(channel) {
-        review.say("channel id", error);
+        review.add_warning("channel id", error);
     }
     let channel_capabilities = ChannelCapabilities::new(&wire_capabilities(&profile.capabilities));
     review.capabilities(profile, &channel_capabilities);
@@ -43,23 +43,23 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
     }
     if profile.consortiums.is_some() {
         let past = "this section makes it a system channel block, which orderers since v3 do not support";
-        review.say("/Channel/Consortiums", past);
+        review.add_warning("/Channel/Consortiums", past);
     }
     match check_join_block(block) {
         Ok(config) => {
             review.consenter_entries(&config);
             review.solo_endpoints(&config);
             for (policy, msp_id) in config.policies().unknown_msp_ids() {
-                review.say(
+                review.add_warning(
                     policy,
                     format!("the policy names {msp_id}, but no organisation has this MSP id"),
                 );
             }
             for unreadable in unreadable::all(&config) {
-                review.say("peers and other orderers cannot read this block", unreadable);
+                review.add_warning("peers and other orderers cannot read this block", unreadable);
             }
         }
-        Err(error) => review.say("no orderer can join the channel with this block", error),
+        Err(error) => review.add_warning("no orderer can join the channel with this block", error),
     }
     review.warnings
 }
@@ -84,7 +84,7 @@ struct Review {
 }
 
 impl Review {
-    fn say(&mut self, about: &str, what: impl std::fmt::Display) {
+    fn add_warning(&mut self, about: &str, what: impl std::fmt::Display) {
         self.warnings.push(format!("{about}: {what}"));
     }
 
@@ -108,7 +108,7 @@ impl Review {
             .iter()
             .flat_map(|(about, names)| names.iter().map(move |name| (about, name)))
         {
-            self.say(about, format!("{name} is not a capability of this level"));
+            self.add_warning(about, format!("{name} is not a capability of this level"));
         }
     }
 
@@ -155,7 +155,7 @@ impl Review {
         self.port(&about, i64::from(port));
         for (what, content) in certificates {
             if let Err(error) = Certificate::from_pem(content) {
-                self.say(&about, format!("its {what} is not valid: {error}"));
+                self.add_warning(&about, format!("its {what} is not valid: {error}"));
             }
         }
     }
@@ -165,7 +165,7 @@ impl Review {
             let about = format!("consenter {}", host_port(&member.host, member.port));
             let what = "no orderer can join a BFT channel with its Ed25519 identity; make another: ordain crypto --key p256, \
                         or without PublicKeyAlgorithm: ed25519 in crypto-config.yaml";
-            self.say(&about, what);
+            self.add_warning(&about, what);
         }
     }
 
@@ -177,27 +177,27 @@ impl Review {
                 Problem::ServerTls(TlsCertificateError::Certificate(_))
                 | Problem::ClientTls(TlsCertificateError::Certificate(_))
                 | Problem::Identity(IdentityError::Certificate { .. }) => {}
-                Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.say(
+                Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.add_warning(
                     &format!("no orderer can join the channel with this block: {about}"),
                     format!(
                         "{error}. The certificate of its TLS CA should be in the folder tlscacerts of the \
                          organisation's MSP"
                     ),
                 ),
-                problem => self.say(&about, problem),
+                problem => self.add_warning(&about, problem),
             }
         }
         let mut addresses = BTreeSet::new();
         for entry in consenters::entries(config) {
             let address = consenters::address(&entry);
             if !addresses.insert(address.clone()) {
-                self.say("consenters", format!("more than one has the address {address}"));
+                self.add_warning("consenters", format!("more than one has the address {address}"));
             }
             self.warnings
                 .extend(check_host(&entry).err().map(|error| error.to_string()));
         }
         if let Some(what) = oversized_new_view(config) {
-            self.say("/Channel/Orderer/BatchSize", format!("{what}; {NEW_VIEW_ADVICE}"));
+            self.add_warning("/Channel/Orderer/BatchSize", format!("{what}; {NEW_VIEW_ADVICE}"));
         }
     }
 
@@ -213,21 +213,21 @@ impl Review {
                  for several nodes use OrdererType etcdraft or BFT",
                 endpoints.len()
             );
-            self.say("/Channel/Orderer", what);
+            self.add_warning("/Channel/Orderer", what);
         }
     }
 
     fn consenter_ids(&mut self, mut ids: Vec<u32>) {
         ids.sort_unstable();
         if ids.first() == Some(&0) {
-            self.say(
+            self.add_warning(
                 "consenters",
                 "a consenter without ID, or with ID 0, cannot participate",
             );
         }
         let twice = ids.windows(2).find(|pair| pair[0] == pair[1]);
         if let Some(id) = twice.and_then(|pair| pair.first()) {
-            self.say("consenters", format!("ID {id} belongs to more than one"));
+            self.add_warning("consenters", format!("ID {id} belongs to more than one"));
         }
     }
 
@@ -240,10 +240,10 @@ impl Review {
             let missing = missing.join(", ");
             let all_or_none =
                 "partial options are not completed with defaults, and no orderer can join without";
-            self.say("SmartBFT", format!("{all_or_none} {missing}"));
+            self.add_warning("SmartBFT", format!("{all_or_none} {missing}"));
         }
         if !(0..=2).contains(&options.leader_rotation) {
-            self.say("SmartBFT", "LeaderRotation must be 0, 1 (off) or 2 (on)");
+            self.add_warning("SmartBFT", "LeaderRotation must be 0, 1 (off) or 2 (on)");
         }
     }
 
@@ -254,13 +254,13 @@ impl Review {
                 .iter()
                 .any(|earlier| earlier.name == org.name)
             {
-                self.say(
+                self.add_warning(
                     &about,
                     "there is more than one organisation of this name, and only the last counts",
                 );
             }
             if let Err(error) = MspManager::check_definition(&org.msp, level) {
-                self.say(&format!("{about}/MSP"), error);
+                self.add_warning(&format!("{about}/MSP"), error);
             }
             for endpoint in &org.endpoints {
                 self.address(&format!("{about}/Endpoints"), endpoint);
@@ -275,7 +275,7 @@ impl Review {
 
     fn address(&mut self, about: &str, address: &str) {
         if address.contains("://") || address.parse::<Address>().is_err() {
-            self.say(about, format!("{address:?} should be HOST:PORT"));
+            self.add_warning(about, format!("{address:?} should be HOST:PORT"));
         }
     }
 
@@ -285,13 +285,13 @@ impl Review {
             let what = format!(
                 "{host:?} is not a valid host; write only the name or IP address, without scheme and port"
             );
-            self.say(about, what);
+            self.add_warning(about, what);
         }
     }
 
     fn port(&mut self, about: &str, port: i64) {
         if !(1..=i64::from(u16::MAX)).contains(&port) {
-            self.say(about, format!("{port} is not a valid port"));
+            self.add_warning(about, format!("{port} is not a valid port"));
         }
     }
 }

@@ -407,7 +407,7 @@ fn host_with_scheme_or_port_warns() {
             host: host.to_owned(),
             port: 7051,
         };
-        let told = reviewed("test", |profile| {
+        let reported = reviewed("test", |profile| {
             profile.orderer.consensus = Consensus::Etcdraft(etcdraft::ConfigMetadata {
                 consenters: vec![consenter],
                 options: None,
@@ -415,7 +415,7 @@ fn host_with_scheme_or_port_warns() {
             profile.application.as_mut().unwrap().organizations[0].anchor_peers = vec![peer];
         });
         let about_host = format!("{host:?} is not a valid host");
-        told.iter().filter(|line| line.contains(&about_host)).count()
+        reported.iter().filter(|line| line.contains(&about_host)).count()
     };
     for host in ["grpcs://o.example.com", "o.example.com:7050"] {
         assert_eq!(warnings(host), 2, "{host}");
@@ -443,14 +443,14 @@ fn consenter_with_unlisted_tls_ca_warns() {
     };
     assert_eq!(warnings(), Vec::<String>::new());
     fs::remove_dir_all(org.join("msp/tlscacerts")).unwrap();
-    let told = warnings();
+    let reported = warnings();
     assert!(
-        told.len() == 1
-            && told[0]
+        reported.len() == 1
+            && reported[0]
                 .starts_with("no orderer can join the channel with this block: consenter localhost:7050: ")
-            && told[0].contains("unknown authority")
-            && told[0].contains("tlscacerts"),
-        "{told:?}"
+            && reported[0].contains("unknown authority")
+            && reported[0].contains("tlscacerts"),
+        "{reported:?}"
     );
 }
 

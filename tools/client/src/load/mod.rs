@@ -217,7 +217,7 @@ impl Load {
             resent: self.resent,
             followed,
         };
-        let report = report::judge(&self.spec, &self.tally, run);
+        let report = report::build_report(&self.spec, &self.tally, run);
         (report, SentEnvelopes::new(self.tally))
     }
 }

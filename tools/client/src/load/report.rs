@@ -134,7 +134,7 @@ pub(super) struct Run {
     pub(super) followed: FollowReport,
 }
 
-pub(super) fn judge(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
+pub(super) fn build_report(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
     let Run {
         node_cpu,
         signing_time,
@@ -192,12 +192,12 @@ pub(super) fn judge(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
             .map(|time| micros_each(time, delivered)),
         delivery: Latency::of(fates.iter().filter_map(|fate| fate.delivered)),
         acknowledgement: Latency::of(fates.iter().filter_map(|fate| fate.acknowledged)),
-        losses: losses.iter().map(|loss| told(spec, loss)).collect(),
+        losses: losses.iter().map(|loss| describe_loss(spec, loss)).collect(),
         failures,
     }
 }
 
-fn told(spec: &LoadSpec, loss: &Loss) -> String {
+fn describe_loss(spec: &LoadSpec, loss: &Loss) -> String {
     let address = spec
         .targets
         .get(loss.target)

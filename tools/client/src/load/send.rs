@@ -26,7 +26,7 @@ use crate::config_update::newest_config;
 use crate::connection::{ConnectError, Connection, Target};
 
 /// Backoff after an orderer is unreachable or has accepted nothing.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A connection, with the index of its target.
 pub(super) type Line = (usize, Connection);
@@ -225,7 +225,7 @@ impl Stream {
         let mut target = lost;
         loop {
             target = (target + 1) % self.targets.len();
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
             match self.targets[target].connect().await {
                 Ok(connection) => return Ok((target, connection)),
                 Err(error) if since.elapsed() > self.patience => return Err(error.to_string()),

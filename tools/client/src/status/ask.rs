@@ -10,7 +10,7 @@ use crate::operations::{ChannelReadiness, FailedCheck, OperationsClient, Readine
 use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus, IDENTITY_REFUSED};
 
 /// Time limit for all requests to a node.
-const NODE_TIME_MAX: Duration = Duration::from_secs(8);
+const NODE_TIMEOUT: Duration = Duration::from_secs(8);
 
 const NO_LISTENER: &str = "neither an operations listener nor an admin listener is given for this node";
 const NO_OPERATIONS: &str =
@@ -18,11 +18,10 @@ const NO_OPERATIONS: &str =
 const NO_READYZ: &str =
     "the node has no /readyz (like Fabric's orderers), so its disks and certificates are not known";
 
-pub(super) async fn look_at(node: &NodeAccess) -> NodeStatus {
-    let asked = tokio::time::timeout(NODE_TIME_MAX, ask(node)).await;
-    asked.unwrap_or_else(|_| {
-        NodeStatus::unreachable(&node.name, format!("no answer within {NODE_TIME_MAX:?}"))
-    })
+pub(super) async fn query_node(node: &NodeAccess) -> NodeStatus {
+    let asked = tokio::time::timeout(NODE_TIMEOUT, ask(node)).await;
+    asked
+        .unwrap_or_else(|_| NodeStatus::unreachable(&node.name, format!("no answer within {NODE_TIMEOUT:?}")))
 }
 
 async fn ask(node: &NodeAccess) -> NodeStatus {
@@ -33,29 +32,31 @@ async fn ask(node: &NodeAccess) -> NodeStatus {
     };
     let asked = Timestamp::now();
     match operations.readiness().await {
-        Ok(readiness) => told(&node.name, readiness, asked, Timestamp::now()),
+        Ok(readiness) => from_readiness(&node.name, readiness, asked, Timestamp::now()),
         Err(AdminError::Refused { status: 404, .. }) => ask_without_readyz(node, operations).await,
         Err(error) => ask_admin(node, Some(error.to_string())).await,
     }
 }
 
-/// The status from the admin listener. `untold` explains why the operations listener was not used.
-async fn ask_admin(node: &NodeAccess, untold: Option<String>) -> NodeStatus {
+/// The status from the admin listener. `operations_error` explains why the operations listener was not used.
+async fn ask_admin(node: &NodeAccess, operations_error: Option<String>) -> NodeStatus {
     let Some(admin) = &node.admin else {
-        let error = untold.unwrap_or_else(|| NO_LISTENER.to_owned());
+        let error = operations_error.unwrap_or_else(|| NO_LISTENER.to_owned());
         return NodeStatus::unreachable(&node.name, error);
     };
     match channels(admin).await {
         Ok(channels) => {
             let is_ready = channels.iter().all(|channel| channel.said.ready);
             NodeStatus {
-                error: untold,
+                error: operations_error,
                 version: version(node.operations.as_ref()).await,
                 channels,
                 ..NodeStatus::new(&node.name, if is_ready { READY } else { NOT_READY })
             }
         }
-        Err(error) => NodeStatus::unreachable(&node.name, untold.unwrap_or_else(|| error.to_string())),
+        Err(error) => {
+            NodeStatus::unreachable(&node.name, operations_error.unwrap_or_else(|| error.to_string()))
+        }
     }
 }
 
@@ -96,7 +97,7 @@ fn failed(check: &FailedCheck) -> Reason {
     }
 }
 
-fn told(node: &str, readiness: Readiness, asked: Timestamp, answered: Timestamp) -> NodeStatus {
+fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, answered: Timestamp) -> NodeStatus {
     let channels = readiness.channels.into_iter();
     NodeStatus {
         node: node.to_owned(),
@@ -133,7 +134,7 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
         match admin.info(&name).await {
             Ok(info) => channels.push(ChannelStatus {
                 lag: 0,
-                said: judged(info),
+                said: derive_readiness(info),
             }),
             // Removed since it was listed.
             Err(AdminError::Refused { status: 404, .. }) => {}
@@ -144,7 +145,7 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
 }
 
 /// Readiness derived from the admin API, for nodes without `/readyz`.
-pub(super) fn judged(info: ChannelInfo) -> ChannelReadiness {
+pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
     let trouble = info
         .consensus
         .as_ref()

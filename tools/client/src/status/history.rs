@@ -19,7 +19,7 @@ use crate::participation::BlockChoice;
 const TWO_HISTORIES: &str = "two_histories";
 
 /// Time limit for a comparison.
-const TIME_MAX: Duration = Duration::from_secs(8);
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of concurrent comparisons.
 const CONCURRENT_MAX: usize = 16;
 
@@ -69,7 +69,7 @@ pub(super) async fn compare(access: &[NodeAccess], nodes: &mut [NodeStatus]) {
 }
 
 async fn compare_pair((channel, highest, other): Pair<'_>) -> Option<Difference> {
-    let compared = tokio::time::timeout(TIME_MAX, difference(&channel, highest, other)).await;
+    let compared = tokio::time::timeout(COMPARE_TIMEOUT, difference(&channel, highest, other)).await;
     Some(Difference {
         message: compared.ok()??,
         channel: channel.to_string(),

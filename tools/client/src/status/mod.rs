@@ -97,7 +97,7 @@ const READY: &str = "ready";
 const NOT_READY: &str = "not_ready";
 
 /// Maximum expected time for a new block to reach all nodes.
-const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(3);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Problem code for missing blocks.
 const BEHIND: &str = "behind";
@@ -126,7 +126,7 @@ impl NodeStatus {
     }
 
     /// Whether the list of channels is complete, which it is not while the node opens or closes them.
-    fn has_told_channels(&self) -> bool {
+    fn has_listed_channels(&self) -> bool {
         [READY, NOT_READY].contains(&self.state.as_str())
     }
 
@@ -153,7 +153,7 @@ impl NodeStatus {
 impl ClusterStatus {
     /// Reports `channel` as missing if no node has it.
     pub fn expect_channel(&mut self, channel: &str) {
-        let is_missing = |node: &NodeStatus| node.has_told_channels() && !node.has(channel);
+        let is_missing = |node: &NodeStatus| node.has_listed_channels() && !node.has(channel);
         if !self.nodes.is_empty() && self.nodes.iter().all(is_missing) {
             self.missing_channel = Some(channel.to_owned());
             self.verdict = self.verdict.max(Verdict::NotReady);
@@ -175,10 +175,10 @@ impl ClusterStatus {
 /// Queries all nodes concurrently. Queries again if a node appears stalled, because the missing block may still be in
 /// flight.
 pub async fn cluster_status(nodes: &[NodeAccess]) -> ClusterStatus {
-    let mut found = join_all(nodes.iter().map(ask::look_at)).await;
+    let mut found = join_all(nodes.iter().map(ask::query_node)).await;
     if compare(found.clone()).has_stalled() {
-        tokio::time::sleep(ARRIVAL_TIME_MAX).await;
-        found = join_all(nodes.iter().map(ask::look_at)).await;
+        tokio::time::sleep(ARRIVAL_TIMEOUT).await;
+        found = join_all(nodes.iter().map(ask::query_node)).await;
     }
     history::compare(nodes, &mut found).await;
     compare(found)
@@ -205,7 +205,7 @@ fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
     }
     nodes.iter_mut().for_each(add_stalled);
     add_missing_channels(&mut nodes);
-    let verdict = nodes.iter().map(judge).max().unwrap_or(Verdict::Well);
+    let verdict = nodes.iter().map(node_verdict).max().unwrap_or(Verdict::Well);
     ClusterStatus {
         verdict,
         nodes,
@@ -222,8 +222,9 @@ fn add_missing_channels(nodes: &mut [NodeStatus]) {
         consenters.extend(addresses.map(|address| (info.name.clone(), address.clone())));
     }
     for (channel, address) in consenters {
-        let lacks_it =
-            |node: &&mut NodeStatus| node.node == address && node.has_told_channels() && !node.has(&channel);
+        let lacks_it = |node: &&mut NodeStatus| {
+            node.node == address && node.has_listed_channels() && !node.has(&channel)
+        };
         if let Some(node) = nodes.iter_mut().find(lacks_it) {
             node.reasons.push(Reason {
                 code: "channel_missing".to_owned(),
@@ -244,8 +245,8 @@ fn add_stalled(node: &mut NodeStatus) {
             message,
             blocking: true,
         };
-        let is_told = channel.said.reasons.iter().any(|reason| reason.blocking);
-        (!is_told).then(|| (channel.said.info.name.clone(), reason))
+        let has_cause = channel.said.reasons.iter().any(|reason| reason.blocking);
+        (!has_cause).then(|| (channel.said.info.name.clone(), reason))
     };
     let found: Vec<_> = node.channels.iter().filter_map(of_channel).collect();
     for (channel, reason) in found {
@@ -253,7 +254,7 @@ fn add_stalled(node: &mut NodeStatus) {
     }
 }
 
-fn judge(node: &NodeStatus) -> Verdict {
+fn node_verdict(node: &NodeStatus) -> Verdict {
     let lacks_member = node.channels.iter().any(|channel| lacks_member(&channel.said));
     match (node.answered(), is_working(node)) {
         (false, _) => Verdict::Unreachable,

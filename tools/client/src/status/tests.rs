@@ -5,7 +5,7 @@ use protos::{BlockNumber, SealedBlock, block};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use super::ask::{clock_ms, judged};
+use super::ask::{clock_ms, derive_readiness};
 use super::*;
 use crate::participation::{Consensus, IDENTITY_REFUSED};
 
@@ -15,7 +15,7 @@ fn channel(name: &str, height: u64, status: &str) -> ChannelStatus {
     });
     ChannelStatus {
         lag: 0,
-        said: judged(serde_json::from_value(info).unwrap()),
+        said: derive_readiness(serde_json::from_value(info).unwrap()),
     }
 }
 
@@ -77,7 +77,7 @@ fn corrupt_block_is_warning_on_active_channel() {
     for (status, blocking) in [("active", false), ("inactive", true)] {
         let mut info = channel("x", 7, status).said.info;
         info.reason = Some("block 3 is damaged".to_owned());
-        let said = judged(info);
+        let said = derive_readiness(info);
         assert_eq!((said.ready, said.reasons.len()), (!blocking, 1), "{said:?}");
         assert_eq!(said.reasons[0].blocking, blocking);
     }
@@ -87,7 +87,7 @@ fn corrupt_block_is_warning_on_active_channel() {
 fn rejected_node_identity_makes_channel_not_ready() {
     let mut info = channel("x", 7, "active").said.info;
     info.reason = Some(format!("{IDENTITY_REFUSED}: it is of Typo"));
-    let said = judged(info);
+    let said = derive_readiness(info);
     assert_eq!(
         (said.ready, said.reasons[0].code.as_str()),
         (false, "identity_refused")
@@ -109,7 +109,7 @@ fn without_a_member() -> ChannelStatus {
     });
     ChannelStatus {
         lag: 0,
-        said: judged(info),
+        said: derive_readiness(info),
     }
 }
 

@@ -251,20 +251,20 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
         ..
     } = info;
     output::line(format!("{name:<24} {relation:<10} {status:<10} height {height}"))?;
-    let cluster = consensus.as_ref().map(in_words);
+    let cluster = consensus.as_ref().map(describe);
     let trouble = consensus
         .as_ref()
         .and_then(|consensus| consensus.trouble.as_ref());
     let missing = consensus.as_ref().and_then(missing_members);
     let missing = missing.as_ref().map(|missing| &missing.message);
-    let retention = Retention::of(info).map(prune::in_words).unwrap_or_default();
+    let retention = Retention::of(info).map(prune::describe).unwrap_or_default();
     let details = cluster.iter().chain(missing).chain(trouble).chain(reason);
     details
         .chain(&retention)
         .try_for_each(|what| output::line(format!("  {what}")))
 }
 
-fn in_words(consensus: &Consensus) -> String {
+fn describe(consensus: &Consensus) -> String {
     let Consensus {
         kind,
         id,
@@ -309,11 +309,11 @@ mod tests {
         let text = r#"{"type":"etcdraft","id":1,"leader":2,"term":7,"members":[1,2,4],"active":[1,2],"addresses":["a:1","b:2","c:4"]}"#;
         let mut consensus: Consensus = serde_json::from_str(text).unwrap();
         assert_eq!(
-            in_words(&consensus),
+            describe(&consensus),
             "raft member 1 (this is 1 of 1 2 4), b:2 (member 2) leads in term 7; active: 1 2"
         );
         consensus.leader = 1;
-        assert!(in_words(&consensus).contains("), leads in term 7; active: 1 2"));
+        assert!(describe(&consensus).contains("), leads in term 7; active: 1 2"));
     }
 
     #[test]
@@ -321,7 +321,7 @@ mod tests {
         let text =
             r#"{"type":"BFT","id":1,"leader":2,"term":7,"members":[1,2,3,4],"active":[],"addresses":[]}"#;
         assert_eq!(
-            in_words(&serde_json::from_str(text).unwrap()),
+            describe(&serde_json::from_str(text).unwrap()),
             "BFT member 1 (this is 1 of 1 2 3 4), member 2 leads in view 7; 3 of 4 are needed"
         );
     }

@@ -155,7 +155,7 @@ fn consequence(report: &PruneReport, request: PruneRequest) -> Option<String> {
 }
 
 /// Describes where the node stores the channel's blocks and what prevents pruning.
-pub(super) fn in_words(retention: Retention) -> Vec<String> {
+pub(super) fn describe(retention: Retention) -> Vec<String> {
     let disk = format!("on disk from block {}", retention.first_block);
     let archive = match retention.archived_from.zip(retention.archived_height) {
         Some((from, height)) if from < height => format!("archived: blocks {from} to {}", height - 1),

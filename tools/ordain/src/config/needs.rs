@@ -13,11 +13,11 @@ pub(super) fn policies(explanation: &Explanation) -> Vec<String> {
     for policy in explanation.policies.values() {
         describe(policy, 1, &mut lines);
     }
-    lines.extend(explanation.elements.iter().filter_map(hopeless));
+    lines.extend(explanation.elements.iter().filter_map(unsatisfiable));
     lines
 }
 
-fn hopeless(element: &ChangedElement) -> Option<String> {
+fn unsatisfiable(element: &ChangedElement) -> Option<String> {
     let key = &element.key;
     match &element.policy {
         AskedPolicy::Missing(path) => Some(format!(

@@ -20,7 +20,7 @@ use crate::Failure;
 use crate::connect::{ConnectionArgs, NOTICE_DELAY, Wait};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const UPDATE_TIME_MAX: Duration = Duration::from_mins(1);
+const UPDATE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A running node, and the organisation that issued its identity.
 pub(crate) struct NewNode {
@@ -60,7 +60,7 @@ impl NewNode {
             dry_run: false,
             yes: true,
             show: ShowArgs::inherited(),
-            send: SendArgs::waiting(UPDATE_TIME_MAX),
+            send: SendArgs::waiting(UPDATE_TIMEOUT),
         };
         change
             .change(&session, |config| {
@@ -82,14 +82,14 @@ impl NewNode {
 
     /// Waits until the node has caught up, and prints the reason for any delay.
     async fn follow(&self, session: &Session) -> Result<(), Failure> {
-        let (began, mut told) = (Instant::now(), None);
+        let (began, mut reported) = (Instant::now(), None);
         while let Progress::Behind(_) = session.progress(&self.address, None).await {
             let reason = self.admin.info(session.signer.channel()).await?.reason;
-            if began.elapsed() > NOTICE_DELAY && reason != told {
+            if began.elapsed() > NOTICE_DELAY && reason != reported {
                 if let Some(reason) = &reason {
                     eprintln!("{}: {reason}", self.address);
                 }
-                told = reason;
+                reported = reason;
             }
             sleep(POLL_INTERVAL).await;
         }

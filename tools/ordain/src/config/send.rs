@@ -16,7 +16,7 @@ use super::super::failure::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max};
 use super::super::{Failure, admin_tls, membership, prompt};
 use super::session::Session;
 
-const TRY_AGAIN_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Rejection reasons returned for a second or two after a consenter joins or the leader changes.
 const NOBODY_KNOWN_ALIVE: [&str; 2] = ["not known yet which consenters are alive", " 0 out of "];
 
@@ -142,14 +142,14 @@ async fn submit_with_retries(
     let began = Instant::now();
     let mut is_reported = false;
     while let Err(refusal) = submit().await {
-        let has_time = began.elapsed() + TRY_AGAIN_PAUSE <= time_max;
+        let has_time = began.elapsed() + RETRY_DELAY <= time_max;
         let Some(reason) = refusal.temporary.filter(|_| has_time) else {
             return Err(refusal.failure);
         };
         if !std::mem::replace(&mut is_reported, true) {
             eprintln!("the node cannot accept the update yet, retrying for up to {time_max:?}: {reason}");
         }
-        tokio::time::sleep(TRY_AGAIN_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     Ok(())
 }
@@ -289,6 +289,6 @@ mod tests {
         let long = Duration::from_mins(1);
         assert_eq!(tries(2, true, long).await, (3, true));
         assert_eq!(tries(2, false, long).await, (1, false));
-        assert_eq!(tries(2, true, TRY_AGAIN_PAUSE / 2).await, (1, false));
+        assert_eq!(tries(2, true, RETRY_DELAY / 2).await, (1, false));
     }
 }

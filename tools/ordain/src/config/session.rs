@@ -16,9 +16,9 @@ use super::super::connect::{ConnectionArgs, Wait, connect_to_read};
 use super::super::{Failure, admin_tls};
 
 /// Timeout for querying a new node.
-const NEW_NODE_TIME_MAX: Duration = Duration::from_secs(5);
+const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node that lags by fewer blocks than this counts as caught up.
-const BLOCKS_ON_THEIR_WAY: u64 = 10;
+const LAG_TOLERANCE: u64 = 10;
 
 /// A node's progress in replicating a channel.
 pub(super) enum Progress {
@@ -31,7 +31,7 @@ pub(super) enum Progress {
 
 impl Progress {
     fn of(info: &ChannelInfo, newest: u64) -> Self {
-        let is_near = info.height.saturating_add(BLOCKS_ON_THEIR_WAY) > newest;
+        let is_near = info.height.saturating_add(LAG_TOLERANCE) > newest;
         if is_near && info.status == "active" {
             return Self::Follows;
         }
@@ -127,7 +127,7 @@ impl Session {
     /// Connects to another node, to check its address and TLS certificate.
     pub(super) async fn probe(&self, address: &Address) -> Result<(), Failure> {
         let target = self.target(address)?;
-        let mut wait = Wait::at_most(Some(NEW_NODE_TIME_MAX));
+        let mut wait = Wait::at_most(Some(NEW_NODE_TIMEOUT));
         wait.until(format_args!("a response from {address}"), target.connect())
             .await??;
         Ok(())
@@ -150,10 +150,10 @@ impl Session {
                 info => Progress::of(&info?, newest),
             })
         };
-        match timeout(NEW_NODE_TIME_MAX, asked).await {
+        match timeout(NEW_NODE_TIMEOUT, asked).await {
             Ok(Ok(progress)) => progress,
             Ok(Err(failure)) => Progress::Behind(failure.to_string()),
-            Err(_) => Progress::Behind(format!("no response within {NEW_NODE_TIME_MAX:?}")),
+            Err(_) => Progress::Behind(format!("no response within {NEW_NODE_TIMEOUT:?}")),
         }
     }
 

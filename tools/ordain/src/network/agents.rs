@@ -68,8 +68,8 @@ fn run(arguments: &[&OsStr]) -> Result<(), Failure> {
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(Failure::new(format!("{PROGRAM} failed: {}", said.trim())))
+    let stderr_text = String::from_utf8_lossy(&output.stderr);
+    Err(Failure::new(format!("{PROGRAM} failed: {}", stderr_text.trim())))
 }
 
 fn agents(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<Vec<AgentSpec>, Failure> {

@@ -138,9 +138,9 @@ impl<'a> Converter<'a> {
         }
         let read =
             MspFolder::read(&path, &section.id.text).map_err(|error| folder.at.wrong(error.to_string()))?;
-        let said = read.warnings.iter();
+        let folder_warnings = read.warnings.iter();
         self.warnings
-            .extend(said.map(|warning| format!("organisation {}: {warning}", section.name.text)));
+            .extend(folder_warnings.map(|warning| format!("organisation {}: {warning}", section.name.text)));
         Ok(read.to_wire())
     }
 

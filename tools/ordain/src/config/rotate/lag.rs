@@ -12,7 +12,7 @@ use configtx::duration::GoDuration;
 use configtx::{OrdererConfig, Severity, bft};
 use tokio::time::timeout;
 
-use super::node::{self, ANSWER_TIME_MAX};
+use super::node::{self, RESPONSE_TIMEOUT};
 use crate::Failure;
 
 /// A raft leader sends a list that was stable for four ticks, with its next message.
@@ -23,7 +23,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// Returns the first node in the connection file whose admin listener does not respond.
 pub(super) async fn silent_node(file: &ConnectionFile) -> Result<Option<String>, Failure> {
     for (address, admin) in node::admins(file, &[])? {
-        let answer = timeout(ANSWER_TIME_MAX, admin.list()).await;
+        let answer = timeout(RESPONSE_TIMEOUT, admin.list()).await;
         if matches!(answer, Err(_) | Ok(Err(AdminError::Transport { .. }))) {
             return Ok(Some(address));
         }

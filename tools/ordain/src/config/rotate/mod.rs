@@ -87,9 +87,9 @@ impl Args {
             sign_as: self.sign_as,
             timeout: self.timeout,
         };
-        let (nodes, unasked) = rotation.survey(&self.nodes).await?;
+        let (nodes, unchecked) = rotation.survey(&self.nodes).await?;
         match (nodes.first(), &self.output) {
-            (None, _) if unasked.is_empty() => {
+            (None, _) if unchecked.is_empty() => {
                 eprintln!("nothing to rotate: the configs already have the nodes' keys");
             }
             (None, _) => {}
@@ -113,12 +113,12 @@ impl Args {
             "nodes": steps.collect::<Vec<_>>(),
             "rotated": submits && !nodes.is_empty(),
             "written": self.output.as_ref().filter(|_| !nodes.is_empty()).map(|folder| folder.to_string_lossy()),
-            "unchecked": unasked,
+            "unchecked": unchecked,
         }))?;
-        if unasked.is_empty() {
+        if unchecked.is_empty() {
             return Ok(());
         }
-        let text = format!("the keys of {} were not checked", unasked.join(", "));
+        let text = format!("the keys of {} were not checked", unchecked.join(", "));
         Err(Failure::new(text).hint("see the warnings above, and run this command again"))
     }
 }
@@ -135,19 +135,19 @@ impl Rotation {
     /// Returns the nodes that need rotation, in rotation order, and the addresses of the nodes that could not be
     /// queried.
     async fn survey(&self, named: &[String]) -> Result<(Vec<Node>, Vec<String>), Failure> {
-        let (mut nodes, mut unasked) = (Vec::new(), Vec::new());
+        let (mut nodes, mut unchecked) = (Vec::new(), Vec::new());
         for (address, admin) in node::admins(&self.login.file, named)? {
             match Node::ask(address.clone(), admin, &self.login.file).await {
                 Ok(node) => nodes.extend(node.has_work().then_some(node)),
                 Err(failure) => {
                     let next = failure.next().map(|next| format!("; {next}"));
                     output::warn(&[format!("{address}: {failure}{}", next.unwrap_or_default())]);
-                    unasked.push(address);
+                    unchecked.push(address);
                 }
             }
         }
-        nodes.sort_by_key(Node::turn);
-        Ok((nodes, unasked))
+        nodes.sort_by_key(Node::rotation_order);
+        Ok((nodes, unchecked))
     }
 
     /// Builds and validates every update, so that none is submitted if a later one would be rejected. Returns whether

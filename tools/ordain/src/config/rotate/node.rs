@@ -15,7 +15,7 @@ use crate::{Failure, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for querying a node's keys.
-pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct Node {
     /// The node's address in the connection file.
@@ -72,7 +72,7 @@ impl Node {
         admin: AdminClient,
         file: &ConnectionFile,
     ) -> Result<Self, Failure> {
-        let mut wait = Wait::at_most(Some(ANSWER_TIME_MAX));
+        let mut wait = Wait::at_most(Some(RESPONSE_TIMEOUT));
         let keys = match wait
             .until(format!("a response from {}", admin.url()), admin.keys())
             .await?
@@ -118,7 +118,7 @@ impl Node {
 
     /// Returns the sort key for rotation. A node that is already down comes first, because no other node can be taken
     /// down until it is back. Leaders come last to minimise elections.
-    pub(super) fn turn(&self) -> (bool, usize) {
+    pub(super) fn rotation_order(&self) -> (bool, usize) {
         let taking_part = || {
             self.channels
                 .iter()
@@ -264,8 +264,8 @@ fn takes_part(info: &ChannelInfo) -> Result<(), String> {
         let state = format!("the node is {} and {}", info.consensus_relation, info.status);
         return Err(info.reason.clone().unwrap_or(state));
     };
-    let is_heard = consensus.leader == consensus.id || consensus.active.contains(&consensus.id);
-    if info.is_ordering() && consensus.leader != 0 && is_heard {
+    let is_active = consensus.leader == consensus.id || consensus.active.contains(&consensus.id);
+    if info.is_ordering() && consensus.leader != 0 && is_active {
         return Ok(());
     }
     let trouble = consensus.trouble.as_ref().or(info.reason.as_ref());

@@ -100,22 +100,22 @@ impl Update {
         send.send(&self.session, self.sequence, &self.envelope).await?;
         // Check both sources: the node may miss the block because the others reject it from then on, or it may be the
         // only node available.
-        let is_in_force = async || {
+        let is_applied = async || {
             let is_changed = |config: &Bundle| {
                 let edited = edit(config, &node.keys, &channel.keys);
                 edited.is_ok_and(|edited| edited == *config.config())
             };
-            let is_in_force = node.has_update(channel).await
+            let is_applied = node.has_update(channel).await
                 || self
                     .session
                     .config()
                     .await
                     .is_ok_and(|config| is_changed(&config.bundle));
-            is_in_force
+            is_applied
                 .then_some(())
                 .ok_or_else(|| "the update is not committed yet".to_owned())
         };
-        wait_for(&format!("the update of {}", channel.id), time_max, is_in_force).await
+        wait_for(&format!("the update of {}", channel.id), time_max, is_applied).await
     }
 }
 
