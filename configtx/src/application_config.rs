@@ -1,4 +1,4 @@
-//! The values of the application group, and its organisations. An orderer checks them and uses none.
+//! The values and organisations of the application group. An orderer validates them but does not use them.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub struct ApplicationConfig {
     pub capabilities: ApplicationCapabilities,
     /// Resource name to the policy that guards it.
     pub acls: BTreeMap<String, String>,
-    /// By name of the group.
+    /// Keyed by group name.
     pub organizations: BTreeMap<String, ApplicationOrg>,
 }
 

@@ -1,7 +1,7 @@
-//! Capabilities: the names in a config that state which features its nodes must have, and what each one switches.
+//! Capabilities: the names in a config that state which features its nodes must support.
 //!
-//! A set has the features of all its members. Unknown names are kept: such a config is refused only where it would be
-//! applied. Source: `docs/spec/rules.md` §11.
+//! A set enables the features of all its members. Unknown names are kept, and the config is rejected only when it would
+//! be applied. Source: `docs/spec/rules.md` §11.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,14 +10,14 @@ use protos::wire::common::Capabilities;
 use crate::encode::map_entry;
 use crate::identity::MspLevel;
 
-/// What the channel group's capabilities switch.
+/// Features enabled by the channel group's capabilities.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChannelCapabilities {
     level: ChannelLevel,
     unsupported: Vec<String>,
 }
 
-/// Channel capabilities in their order: each has what those before it have.
+/// Channel capabilities in ascending order. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum ChannelLevel {
     #[default]
@@ -31,7 +31,7 @@ enum ChannelLevel {
 }
 
 impl ChannelCapabilities {
-    /// Reads the value `Capabilities` of the channel group; a missing one is an empty one.
+    /// Reads the `Capabilities` value of the channel group. A missing value is treated as empty.
     pub fn new(value: &Capabilities) -> Self {
         let (level, unsupported) = highest(value, |name| {
             Some(match name {
@@ -47,12 +47,12 @@ impl ChannelCapabilities {
         Self { level, unsupported }
     }
 
-    /// Names this program does not know.
+    /// The unsupported capability names.
     pub fn unsupported(&self) -> &[String] {
         &self.unsupported
     }
 
-    /// Which rules the channel's MSPs follow.
+    /// The rule level for the channel's MSPs.
     pub fn msp_level(&self) -> MspLevel {
         match self.level {
             ChannelLevel::None => MspLevel::V1_0,
@@ -80,7 +80,7 @@ impl ChannelCapabilities {
     }
 }
 
-/// What the orderer group's capabilities switch.
+/// Features enabled by the orderer group's capabilities.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OrdererCapabilities {
     level: OrdererLevel,
@@ -97,7 +97,7 @@ enum OrdererLevel {
 }
 
 impl OrdererCapabilities {
-    /// Reads the value `Capabilities` of the orderer group; a missing one is an empty one.
+    /// Reads the `Capabilities` value of the orderer group. A missing value is treated as empty.
     pub fn new(value: &Capabilities) -> Self {
         let (level, unsupported) = highest(value, |name| {
             Some(match name {
@@ -110,7 +110,7 @@ impl OrdererCapabilities {
         Self { level, unsupported }
     }
 
-    /// Names this program does not know; `V3_0` is one of them, it exists for channels only.
+    /// The unsupported capability names. `V3_0` is unsupported here, because it is only a channel capability.
     pub fn unsupported(&self) -> &[String] {
         &self.unsupported
     }
@@ -120,20 +120,20 @@ impl OrdererCapabilities {
         self.level >= OrdererLevel::V1_1
     }
 
-    /// Maintenance mode exists, and with it the change of the consensus type.
+    /// Maintenance mode, and therefore consensus type migration, is available.
     pub fn maintenance_mode(&self) -> bool {
         self.level >= OrdererLevel::V1_4_2
     }
 }
 
-/// What the application group's capabilities switch for an orderer. Unknown names are the peers' business.
+/// Features that the application group's capabilities enable on an orderer. Unknown names only concern peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApplicationCapabilities {
     acls: bool,
 }
 
 impl ApplicationCapabilities {
-    /// Reads the value `Capabilities` of the application group; a missing one is an empty one.
+    /// Reads the `Capabilities` value of the application group. A missing value is treated as empty.
     pub fn new(value: &Capabilities) -> Self {
         const WITH_ACLS: [&str; 5] = ["V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"];
         let acls = WITH_ACLS
@@ -148,7 +148,7 @@ impl ApplicationCapabilities {
     }
 }
 
-/// The highest level that a known name stands for, and the unknown names.
+/// Returns the highest level among the known names, and the unknown names.
 fn highest<L: Default + Ord>(value: &Capabilities, known: impl Fn(&str) -> Option<L>) -> (L, Vec<String>) {
     let mut highest = L::default();
     let mut unsupported = Vec::new();
@@ -161,8 +161,8 @@ fn highest<L: Default + Ord>(value: &Capabilities, known: impl Fn(&str) -> Optio
     (highest, unsupported)
 }
 
-/// Serializes a set of capability names as the reference does: each map entry with its empty message written
-/// out, names in byte order.
+/// Serializes a set of capability names as Fabric does: in byte order, with the empty message of each map entry encoded
+/// explicitly.
 ///
 /// Config updates are computed by comparing value bytes, so an encoder that leaves the empty message out
 /// would see changes where there are none (`docs/spec/tools.md` §3.3).
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_are_reported_and_switch_nothing() {
+    fn unknown_names_are_reported_and_enable_nothing() {
         let orderer = OrdererCapabilities::new(&set(&["V2_0", "V3_0", "V9_9"]));
         assert_eq!(orderer.unsupported(), ["V3_0", "V9_9"]);
         assert!(orderer.expiration_check() && orderer.maintenance_mode());
@@ -209,13 +209,13 @@ mod tests {
     }
 
     #[test]
-    fn v1_1_of_the_orderer_checks_expiry_without_maintenance() {
+    fn orderer_v1_1_enables_expiry_check_only() {
         let orderer = OrdererCapabilities::new(&set(&["V1_1"]));
         assert!(orderer.expiration_check() && !orderer.maintenance_mode());
     }
 
     #[test]
-    fn the_empty_message_of_an_entry_is_written_out() {
+    fn empty_map_value_is_encoded_explicitly() {
         let expected = [&[0x0a, 0x08, 0x0a, 0x04][..], b"V3_0", &[0x12, 0x00]].concat();
         assert_eq!(encode_capabilities(["V3_0", "V3_0"])[..], expected);
     }

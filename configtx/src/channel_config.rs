@@ -10,11 +10,11 @@ use crate::structure::{GroupAt, StructureError};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ChannelConfig {
-    /// `SHA256` or `SHA3_256`. Blocks are hashed with SHA-256 whatever it says.
+    /// `SHA256` or `SHA3_256`. Blocks are hashed with SHA-256 regardless of this value.
     pub hashing_algorithm: String,
     /// Channel-wide `host:port` of orderers; empty on today's channels.
     pub orderer_addresses: Vec<String>,
-    /// Left from system channels; empty if absent.
+    /// A leftover from system channels. Empty if absent.
     pub consortium: String,
     pub capabilities: ChannelCapabilities,
 }

@@ -1,7 +1,7 @@
 //! The config update that turns one config into another.
 //!
-//! The two configs are compared element by element, from the root down. Versions and the sequence of the updated
-//! config do not count, so an operator edits the content and nothing else:
+//! The two configs are compared element by element, from the root down. The versions and sequence of the updated config
+//! are ignored, so an operator only edits the content:
 //!
 //! ```text
 //! original ─┐                ┌─ read set:  what the update relies on, at the versions of the original
@@ -15,16 +15,14 @@ use std::collections::BTreeMap;
 
 use protos::wire::common::{Config, ConfigGroup, ConfigPolicy, ConfigUpdate, ConfigValue};
 
-/// Why there is no update.
+/// An error from computing a config update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ComputeUpdateError {
-    /// One of the configs is empty.
     #[error("the original config has no channel group")]
     NoOriginalGroup,
-    /// One of the configs is empty.
     #[error("the updated config has no channel group")]
     NoUpdatedGroup,
-    /// Nothing but versions differs.
+    /// The configs are equal except for versions.
     #[error("the original and the updated config do not differ")]
     NoDifference,
 }
@@ -55,7 +53,7 @@ struct Sets {
 }
 
 impl Sets {
-    /// Nothing when the groups do not differ.
+    /// Returns `None` if the groups are equal.
     fn of(original: &ConfigGroup, updated: &ConfigGroup) -> Option<Self> {
         let values = Members::of(&original.values, &updated.values);
         let policies = Members::of(&original.policies, &updated.policies);
@@ -110,7 +108,7 @@ impl Sets {
 
 /// The differences between a group's members of one kind.
 struct Members<T> {
-    /// In both configs and equal; with nothing but their versions.
+    /// Members that are equal in both configs, reduced to their versions.
     unchanged: BTreeMap<String, T>,
     /// Changed members in the read set: groups only.
     read: BTreeMap<String, T>,
@@ -161,7 +159,7 @@ impl<T: Element> Members<T> {
     }
 }
 
-/// What a changed element adds to the two sets.
+/// The contribution of a changed element to the read and write sets.
 struct Change<T> {
     read: Option<T>,
     write: T,
@@ -174,7 +172,7 @@ trait Element: Clone {
     /// An element with its version only.
     fn at(version: u64) -> Self;
 
-    /// The same element as one that did not exist before.
+    /// Returns a copy of the element as newly added, with version 0.
     fn as_new(&self) -> Self;
 
     /// None if both are equal.
@@ -258,7 +256,7 @@ fn all_new<T: Element>(members: &BTreeMap<String, T>) -> BTreeMap<String, T> {
     new.collect()
 }
 
-/// Only an invented config can overflow, and no node accepts the result.
+/// Only a fabricated config can overflow, and no node accepts the result.
 fn next(version: u64) -> u64 {
     version.wrapping_add(1)
 }
@@ -308,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_alone_are_no_difference() {
+    fn version_changes_alone_produce_no_update() {
         let renumbered = update(|group| {
             group.version = 9;
             group.values.get_mut("A").unwrap().version = 9;
@@ -356,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_member_moves_the_group_and_lists_all_that_stays() {
+    fn new_member_bumps_group_and_lists_remaining_members() {
         let (read, write) = update(|group| {
             group.values.insert("New".to_owned(), value(42, "n"));
         })
@@ -378,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_group_has_version_0_all_the_way_down() {
+    fn new_group_has_version_0_recursively() {
         let (_, write) = update(|group| {
             let copy = original();
             group.groups.insert("Copy".to_owned(), copy);

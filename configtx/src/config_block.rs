@@ -12,29 +12,29 @@ use crate::unknown_field::{self, UnknownField};
 /// The content of a config block.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigBlock {
-    /// The channel its envelope names.
+    /// The channel named in the envelope.
     pub channel_id: ChannelId,
     /// The complete configuration from the next block on.
     pub config: Config,
-    /// The update that led to it; absent in a genesis block.
+    /// The update that produced the config. Absent in a genesis block.
     pub last_update: Option<Envelope>,
-    /// A field of the config that this program does not know; [`config`](Self::config) lacks it.
+    /// An unknown field in the config, which [`config`](Self::config) omits.
     pub unknown_field: Option<UnknownField>,
 }
 
-/// Why a block yields no configuration.
+/// An error from reading a config block.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigBlockError {
-    /// Not exactly one entry with header type CONFIG.
+    /// The block does not have exactly one entry with header type CONFIG.
     #[error("block is not a config block")]
     NotConfig,
-    /// Its entry cannot be opened.
+    /// The envelope cannot be decoded.
     #[error("config envelope: {0}")]
     Open(#[from] OpenError),
-    /// Its channel name is illegal.
+    /// The channel name is invalid.
     #[error("config envelope: {0}")]
     ChannelId(#[from] ChannelIdError),
-    /// Its payload is no `common.ConfigEnvelope`.
+    /// The payload is not a `common.ConfigEnvelope`.
     #[error("config envelope does not decode: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("config envelope has no config")]

@@ -20,7 +20,7 @@ pub const ETCDRAFT: &str = "etcdraft";
 /// Consensus type of BFT channels.
 pub const BFT: &str = "BFT";
 
-/// Length of a raft tick where none is usable: what genesis tools write.
+/// The Raft tick interval used when the configured one is unusable. Genesis tools write the same value.
 pub const TICK_INTERVAL_DEFAULT: Duration = Duration::from_millis(500);
 
 /// The consenters of a channel.
@@ -33,10 +33,10 @@ pub enum Consenters {
     Bft(Vec<BftConsenter>),
 }
 
-/// Settings of a raft channel. Only a checked metadata yields one.
+/// Validated settings of a Raft channel.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RaftMetadata {
-    /// At least one.
+    /// Never empty.
     pub consenters: Vec<etcdraft::Consenter>,
     pub options: RaftOptions,
 }
@@ -57,32 +57,26 @@ pub struct RaftOptions {
     pub snapshot_interval_bytes: u32,
 }
 
-/// Why the metadata of a consensus type is not usable.
+/// An error in the metadata of a consensus type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsensusMetadataError {
-    /// A consensus type this program has no rules for.
+    /// The consensus type is not supported.
     #[error("consenter {kind} is not available")]
     UnknownKind { kind: String },
     /// A solo channel with metadata.
     #[error("metadata of a solo channel must be empty")]
     SoloMetadata,
-    /// The metadata is no `etcdraft.ConfigMetadata`.
+    /// The metadata is not an `etcdraft.ConfigMetadata`.
     #[error("etcdraft metadata does not decode: {0}")]
     Decode(prost::DecodeError),
     #[error("etcdraft metadata has no options")]
     NoOptions,
-    /// An option that must not be 0 is.
     #[error("{option} must be greater than 0")]
     Zero { option: &'static str },
-    /// Elections would come before heartbeats.
+    /// The election timeout would expire before a heartbeat is sent.
     #[error("ElectionTick ({election}) must be greater than HeartbeatTick ({heartbeat})")]
-    ElectionTick {
-        /// Configured election ticks.
-        election: u32,
-        /// Configured heartbeat ticks.
-        heartbeat: u32,
-    },
-    /// The tick interval is no duration.
+    ElectionTick { election: u32, heartbeat: u32 },
+    /// The tick interval is not a valid duration.
     #[error("TickInterval: {0}")]
     TickInterval(DurationError),
     /// The tick interval is not positive.
@@ -113,7 +107,7 @@ pub fn consenters_of(orderer: &OrdererConfig) -> Result<Consenters, ConsensusMet
 }
 
 impl RaftMetadata {
-    /// Decodes and checks a serialized `etcdraft.ConfigMetadata`, certificates aside.
+    /// Decodes and validates a serialized `etcdraft.ConfigMetadata`, except for its certificates.
     pub fn read(metadata: &[u8], severity: Severity) -> Result<Self, ConsensusMetadataError> {
         let decoded = ConfigMetadata::decode(metadata).map_err(ConsensusMetadataError::Decode)?;
         let options = decoded.options.ok_or(ConsensusMetadataError::NoOptions)?;
@@ -155,8 +149,7 @@ impl RaftOptions {
     }
 }
 
-/// The rule says "non-zero". A negative interval passes it in the reference and then stops its ticker with a
-/// panic, so intake refuses it.
+/// The rule only requires a non-zero interval. Fabric nodes cannot run with a negative one, so intake rejects it.
 fn check_tick_interval(text: &str, severity: Severity) -> Result<Duration, ConsensusMetadataError> {
     let parsed: GoDuration = text.parse().map_err(ConsensusMetadataError::TickInterval)?;
     match (parsed.to_std(), severity) {
@@ -183,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn usual_options_pass_and_no_snapshot_interval_is_fine() {
+    fn default_options_without_snapshot_interval_are_valid() {
         let checked = RaftOptions::check(&options(), Severity::Intake).unwrap();
         assert_eq!(checked.tick_interval, Duration::from_millis(500));
         assert_eq!(checked.snapshot_interval_bytes, 0);
     }
 
     #[test]
-    fn each_broken_relation_is_named() {
+    fn each_violated_constraint_is_reported() {
         type Change = fn(&mut etcdraft::Options);
         let cases: [(Change, &str); 6] = [
             (
@@ -224,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_negative_tick_interval_is_taken_as_the_default() {
+    fn committed_negative_tick_interval_uses_default() {
         let mut changed = options();
         changed.tick_interval = "-1s".into();
         let taken = RaftOptions::check(&changed, Severity::Commit).unwrap();

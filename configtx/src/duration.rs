@@ -1,8 +1,7 @@
-//! Durations as the configuration writes them: the text form of Go's `time.Duration`.
+//! Durations in the configuration, in the text format of Go's `time.Duration`.
 //!
-//! Parsing accepts exactly the texts the reference accepts and gives exactly its nanoseconds, because every
-//! node of a channel must agree on whether a config is valid. Writing gives the one canonical text
-//! (`docs/spec/tools.md` §2.2).
+//! Parsing accepts exactly the strings that Fabric accepts and yields the same nanoseconds, because every node of a
+//! channel must agree on whether a config is valid. Formatting produces the canonical form (`docs/spec/tools.md` §2.2).
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,13 +13,13 @@ pub struct GoDuration {
     nanos: i64,
 }
 
-/// Why a text is no duration.
+/// An error from parsing a duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
-    /// Not a row of numbers with units.
+    /// Not a sequence of numbers with units.
     #[error("invalid duration {text:?}")]
     Invalid { text: String },
-    /// A number without a unit behind it.
+    /// A number is not followed by a unit.
     #[error("missing unit in duration {text:?}")]
     MissingUnit { text: String },
     /// A unit other than ns, us, µs, ms, s, m, h.
@@ -28,7 +27,7 @@ pub enum DurationError {
     UnknownUnit { unit: String, text: String },
 }
 
-/// The absolute value of the lowest `i64`: the most a duration may add up to before its sign is known.
+/// The absolute value of `i64::MIN`: the largest magnitude before the sign is applied.
 const MAGNITUDE_MAX: u64 = 1 << 63;
 
 impl GoDuration {
@@ -41,7 +40,7 @@ impl GoDuration {
         self.nanos
     }
 
-    /// The same as a [`Duration`]; none when negative.
+    /// Converts to a [`Duration`]. Returns `None` if negative.
     pub fn to_std(self) -> Option<Duration> {
         u64::try_from(self.nanos).ok().map(Duration::from_nanos)
     }
@@ -88,7 +87,7 @@ impl FromStr for GoDuration {
     }
 }
 
-/// Reads one number with its unit off the front of `rest`: its nanoseconds, and what follows.
+/// Parses one number and its unit from the start of `rest`. Returns the nanoseconds and the remaining text.
 fn term<'a>(text: &str, rest: &'a str) -> Result<(u64, &'a str), DurationError> {
     let invalid = || DurationError::Invalid {
         text: text.to_owned(),
@@ -132,8 +131,8 @@ fn whole(digits: &str) -> Option<u64> {
     digits.parse().ok().filter(|value| *value <= MAGNITUDE_MAX)
 }
 
-/// Nanoseconds of `0.digits` units, cut off. In floating point, as the reference has it: an exact
-/// calculation would differ from it by a nanosecond here and there.
+/// Converts `0.digits` units to nanoseconds, truncating. Uses floating point as Fabric does, because an exact
+/// calculation would sometimes differ by a nanosecond.
 #[expect(
     clippy::cast_precision_loss,
     clippy::cast_possible_truncation,
@@ -143,7 +142,7 @@ fn whole(digits: &str) -> Option<u64> {
 fn fraction_nanos(digits: &str, unit_nanos: u64) -> u64 {
     let (mut value, mut scale) = (0_u64, 1_f64);
     for digit in digits.bytes().map(|byte| u64::from(byte - b'0')) {
-        // Digits beyond what 63 bits hold are below a nanosecond by far.
+        // Digits that do not fit in 63 bits are worth far less than a nanosecond.
         if value > (MAGNITUDE_MAX - 1) / 10 {
             break;
         }
@@ -199,7 +198,7 @@ impl fmt::Display for GoDuration {
     }
 }
 
-/// Writes `nanos` in units of `unit_nanos`, with as many decimals as it takes and none more.
+/// Writes `nanos` in units of `unit_nanos`, without trailing zeros.
 fn write_decimal(f: &mut fmt::Formatter<'_>, nanos: u64, unit_nanos: u64, unit: &str) -> fmt::Result {
     let (whole, fraction) = (nanos / unit_nanos, nanos % unit_nanos);
     if fraction == 0 {
@@ -216,7 +215,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn texts_the_reference_accepts_give_its_nanoseconds() {
+    fn valid_durations_parse_as_in_fabric() {
         let cases = [
             ("0", 0),
             ("-0", 0),
@@ -244,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn invalid_durations_are_rejected() {
         for text in [
             "",
             "3",
@@ -292,13 +291,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(nanos: i64) {
+        fn formatting_and_parsing_round_trip(nanos: i64) {
             let duration = GoDuration::from_nanos(nanos);
             prop_assert_eq!(duration.to_string().parse(), Ok(duration));
         }
 
         #[test]
-        fn no_text_makes_parsing_panic(text in "[-+0-9.hmnsuµ]{0,24}|.{0,8}") {
+        fn arbitrary_text_never_panics(text in "[-+0-9.hmnsuµ]{0,24}|.{0,8}") {
             let _ = text.parse::<GoDuration>();
         }
     }

@@ -1,8 +1,8 @@
-//! Map entries as the reference writes them.
+//! Encodes map entries as Fabric does.
 //!
-//! It writes key and value of an entry even when they are empty, which prost leaves out. Both mean the same,
-//! but the serialized values inside a config are compared as bytes (`docs/spec/tools.md` §3.3, §3.4), and a config
-//! that this program makes should be the same bytes that the reference would have made.
+//! Fabric encodes the key and value of an entry even when they are empty, whereas prost omits them. Both encodings are
+//! equivalent, but the serialized values inside a config are compared as bytes (`docs/spec/tools.md` §3.3, §3.4), so
+//! our configs should be byte-identical to Fabric's.
 
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -17,7 +17,7 @@ pub fn encode_config_envelope(config: &Config, last_update: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Serializes a config: fields in order of their numbers, map entries in order of their keys and complete.
+/// Serializes a config, with fields in number order and complete map entries in key order.
 pub fn encode_config(config: &Config) -> Vec<u8> {
     let mut out = Vec::new();
     varint(&mut out, 1, config.sequence);

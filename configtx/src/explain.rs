@@ -1,7 +1,7 @@
-//! Explains a config update: what it changes, which policies that needs, who has signed, and who else could.
+//! Explains a config update: its changes, the policies they require, and the actual and possible signers.
 //!
-//! For operators and tools that collect signatures before the update is sent. Checks the same as [`Update::apply`], but
-//! continues if signatures are missing.
+//! For operators and tools that collect signatures before submitting the update. Runs the same checks as
+//! [`Update::apply`], but continues if signatures are missing.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use crate::policy::{PolicyState, SignerName};
 use crate::tree::{Key, Tree};
 use crate::update::{Change, Signers, Update, UpdateError, outcome};
 
-/// What an update changes and what that needs.
+/// The changes in an update and the policies they require.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// Every element that is not the same afterwards: groups, then values, then policies, by path.
+    /// Every changed element: groups, then values, then policies, by path.
     pub elements: Vec<ChangedElement>,
-    /// The policies that are asked, by path.
+    /// The required policies, by path.
     pub policies: BTreeMap<String, PolicyState>,
-    /// Signatures given.
+    /// Number of signatures on the update.
     pub given: usize,
     /// The signers whose signature counts.
     pub counted: Vec<SignerName>,
@@ -28,39 +28,39 @@ pub struct Explanation {
 pub struct ChangedElement {
     pub key: Key,
     pub fate: ElementChange,
-    /// Its version before; none when it is added.
+    /// The version before the update. `None` if the element is added.
     pub old_version: Option<u64>,
-    /// Its version afterwards; none when it is gone.
+    /// The version after the update. `None` if the element no longer exists.
     pub new_version: Option<u64>,
-    /// The policy that is asked about it.
+    /// The policy that governs the change.
     pub policy: AskedPolicy,
 }
 
-/// What becomes of an element.
+/// The effect of an update on an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElementChange {
     Added,
-    /// It is written anew, perhaps with the same content.
+    /// The element is rewritten, possibly with the same content.
     Changed,
-    /// Its group does not list it any more.
+    /// Its group no longer lists the element.
     Removed,
-    /// It is written, and no group lists it; nodes refuse such an update.
+    /// The element is written but no group lists it. Nodes reject such an update.
     Lost,
 }
 
-/// Which policy is asked about an element.
+/// The policy that governs a change to an element.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AskedPolicy {
     /// None: adding or removing an element also changes the group that lists it.
     None,
-    /// The one of this path, in [`Explanation::policies`].
+    /// The policy at this path in [`Explanation::policies`].
     Known(String),
     /// The policy at this path does not exist, so the element cannot be changed.
     Missing(String),
 }
 
 impl Explanation {
-    /// True when the signatures are enough for every change.
+    /// Returns true if the signatures authorize every change.
     pub fn is_allowed(&self) -> bool {
         let is_missing = |element: &ChangedElement| matches!(element.policy, AskedPolicy::Missing(_));
         self.policies.values().all(|policy| policy.satisfied) && !self.elements.iter().any(is_missing)
@@ -70,8 +70,8 @@ impl Explanation {
 /// Explains `update` against `current`, the config it was computed from.
 ///
 /// # Errors
-/// It does not apply, whatever its signatures are: another channel, other versions, no effect, or an unreadable
-/// signature header.
+/// Fails if the update cannot apply regardless of its signers: wrong channel, version mismatch, no effect, or an
+/// unreadable signature header.
 pub fn explain(update: &Update, current: &Bundle) -> Result<Explanation, UpdateError> {
     let delta = update.delta(current)?;
     let signers = update.signers(current.msps())?;
@@ -102,7 +102,7 @@ pub fn explain(update: &Update, current: &Bundle) -> Result<Explanation, UpdateE
     })
 }
 
-/// Finds the policy of a change, and notes its state.
+/// Finds the policy that governs a change, and records its state.
 fn asked(
     change: &Change<'_>,
     current: &Bundle,
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_value_names_its_policy_and_who_could_sign() {
+    fn changed_value_reports_policy_and_possible_signers() {
         let update = with_value(&channel("raft-three"), "BatchSize", &BatchSize::default());
         let explanation = explained(&update, &[&org1_admin()]);
         let [element] = &explanation.elements[..] else {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_org_is_listed_with_all_that_goes_with_it() {
+    fn removed_org_is_listed_with_its_descendants() {
         let current = channel("raft-three");
         let application = &root(&current).groups["Application"];
         let mut update = untouched(&current);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_lost_is_said_to_be() {
+    fn unlisted_element_is_reported_as_lost() {
         let mut update = untouched(&channel("raft-three"));
         let policy = protos::wire::common::ConfigPolicy {
             mod_policy: "Admins".to_owned(),

@@ -1,5 +1,4 @@
-//! What a BFT channel's consenter set implies: the quorum, and the policy a block's signatures must satisfy; and
-//! its options.
+//! The quorum, block validation policy and options of a BFT channel.
 //!
 //! Source: `docs/spec/rules.md` §2.
 
@@ -16,17 +15,17 @@ use protos::wire::msp::SerializedIdentity;
 pub use nonce::{made_for, made_together, nonce};
 pub use options::{BftOptionsError, check_options, options_in_force};
 
-/// How many of `consenters` may misbehave: fewer than a third.
+/// Returns the maximum number of Byzantine nodes tolerated: fewer than a third of `consenters`.
 pub fn faulty_max(consenters: usize) -> usize {
     consenters.saturating_sub(1) / 3
 }
 
-/// How many of `consenters` must sign a block: with `f` faulty ones, half of `n + f + 1` and more.
+/// Returns the number of signatures that a block needs: `(n + f + 1) / 2` rounded up, for `f` faulty nodes.
 pub fn quorum(consenters: usize) -> usize {
     (consenters + faulty_max(consenters) + 1).div_ceil(2)
 }
 
-/// The serialized identity of a consenter, as it would stand in a signature header.
+/// Returns the serialized identity of a consenter, as it appears in a signature header.
 pub fn serialized_identity(consenter: &Consenter) -> Vec<u8> {
     let identity = SerializedIdentity {
         mspid: consenter.msp_id.clone(),
@@ -71,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quorum_outvotes_the_faulty_and_survives_them() {
+    fn quorum_is_safe_and_live_with_faulty_nodes() {
         for (n, q) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 4), (6, 4), (7, 5), (10, 7)] {
             assert_eq!(quorum(n), q, "{n} consenters");
         }

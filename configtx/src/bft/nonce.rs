@@ -1,13 +1,13 @@
 //! Nonces of block signatures.
 //!
-//! Consenters agree on a block in one view. One that has signed it there may go on without it in the next view, where others may be
-//! made to sign it as well: signatures of different views do not prove a block together. What they cover does not name the view, so
-//! our consenters say it in the nonce. Those of Fabric's are random.
+//! Consenters agree on a block in one view. A consenter that signed it in that view may abandon it in the next, where
+//! others may be induced to sign it too, so signatures from different views must not be combined into a proof. The
+//! signed data does not include the view, so our consenters encode it in the nonce. Fabric's nonces are random.
 
-/// How a nonce with a view begins.
+/// Prefix of a nonce that encodes a view.
 const MADE_FOR: &[u8; 8] = b"for view";
 
-/// The nonce of a signature that is made for `view`. `unique` must be another one each time.
+/// Returns the nonce for a signature in `view`. `unique` must differ on every call.
 pub fn nonce(view: u64, unique: u64) -> [u8; 24] {
     let mut nonce = [0; 24];
     nonce[..8].copy_from_slice(MADE_FOR);
@@ -16,13 +16,13 @@ pub fn nonce(view: u64, unique: u64) -> [u8; 24] {
     nonce
 }
 
-/// The view that a signature with this nonce was made for, if it says so.
+/// Returns the view encoded in the nonce, if any.
 pub fn made_for(nonce: &[u8]) -> Option<u64> {
     let view = nonce.strip_prefix(MADE_FOR)?.first_chunk()?;
     Some(u64::from_be_bytes(*view))
 }
 
-/// The sets of signatures that may prove a block, by place. `views` says for each what it was made for, if that is known.
+/// Returns the sets of signature indexes that may prove a block. `views` holds the view of each signature, if known.
 pub fn made_together(views: &[Option<u64>]) -> Vec<Vec<usize>> {
     let mut known: Vec<_> = views.iter().flatten().collect();
     known.sort_unstable();
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_nonce_says_for_which_view_it_was_made() {
+    fn nonce_encodes_its_view() {
         assert_eq!(made_for(&nonce(u64::MAX, 3)), Some(u64::MAX));
         assert_eq!(made_for(&[7; 24]), None);
         assert_eq!(made_for(b"for view"), None);

@@ -6,25 +6,21 @@ use protos::wire::orderer::smartbft::{Options, options::Rotation};
 use crate::duration::{DurationError, GoDuration};
 use crate::orderer_config::BatchSize;
 
-/// Least bytes that a batch must be allowed.
+/// Minimum for the batch size limit, in bytes.
 const BATCH_BYTES_MIN: u64 = 10_240;
 
-/// What is wrong with the options of a BFT channel. Names are those of the configuration file.
+/// An error in the options of a BFT channel. Options are named as in the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BftOptionsError {
-    /// Not the message it should be.
     #[error("BFT options do not decode: {0}")]
     Decode(prost::DecodeError),
-    /// An option that is no duration.
     #[error("BFT option {option}: {source}")]
     Duration {
         option: &'static str,
         source: DurationError,
     },
-    /// An option that must be above 0 is not.
     #[error("BFT option {option} must be greater than 0")]
     NotPositive { option: &'static str },
-    /// One option must not be above another.
     #[error("BFT option {low} ({low_value}) must not be greater than {high} ({high_value})")]
     Order {
         low: &'static str,
@@ -32,24 +28,23 @@ pub enum BftOptionsError {
         high: &'static str,
         high_value: String,
     },
-    /// Batches would be too small.
+    /// `RequestBatchMaxBytes` is too small.
     #[error("BFT option RequestBatchMaxBytes is {found}, expected at least {BATCH_BYTES_MIN}")]
     BatchBytes { found: u64 },
-    /// The same of the limit that counts.
+    /// The effective limit, `AbsoluteMaxBytes`, is too small.
     #[error("AbsoluteMaxBytes of BatchSize is {found}, a BFT channel needs at least {BATCH_BYTES_MIN}")]
     AbsoluteBytes { found: u32 },
-    /// Leaders take turns of no length.
     #[error("BFT option LeaderRotation is on, so DecisionsPerLeader must be greater than 0")]
     Rotation,
 }
 
-/// Decodes and checks the metadata with which a channel becomes one of BFT, its own limits on batches included.
+/// Decodes and validates the metadata of a migration to BFT, including its batch limits.
 pub fn check_options(metadata: &[u8]) -> Result<Options, BftOptionsError> {
     check(Options::decode(metadata).map_err(BftOptionsError::Decode)?)
 }
 
-/// Decodes and checks the metadata of a BFT channel. Its limits on batches have no effect and may be missing: those of
-/// `batch_size` take their place (`docs/spec/bft.md` §4.1), also in what is returned.
+/// Decodes and validates the metadata of a BFT channel. Its batch limits are ignored and may be missing: the limits of
+/// `batch_size` replace them (`docs/spec/bft.md` §4.1), also in the result.
 pub fn options_in_force(metadata: &[u8], batch_size: &BatchSize) -> Result<Options, BftOptionsError> {
     let mut options = Options::decode(metadata).map_err(BftOptionsError::Decode)?;
     check_batch_size(&options, batch_size)?;
@@ -67,7 +62,7 @@ fn check(options: Options) -> Result<Options, BftOptionsError> {
     Ok(options)
 }
 
-/// Names the limits as the operator finds them in the config.
+/// Errors use the names that the limits have in the config.
 fn check_batch_size(options: &Options, batch_size: &BatchSize) -> Result<(), BftOptionsError> {
     let bytes = batch_size.absolute_max_bytes;
     if u64::from(bytes) < BATCH_BYTES_MIN {
@@ -117,7 +112,7 @@ fn check_numbers(options: &Options) -> Result<(), BftOptionsError> {
     Ok(())
 }
 
-/// A duration among the options: its name, its text, its value.
+/// The name, text and value of a duration option.
 type NamedDuration<'a> = (&'static str, &'a str, GoDuration);
 
 fn check_durations(options: &Options) -> Result<(), BftOptionsError> {
@@ -162,12 +157,12 @@ mod tests {
     use crate::genesis::bft_options;
 
     #[test]
-    fn usual_options_pass() {
+    fn default_options_are_valid() {
         assert_eq!(check_options(&bft_options().encode_to_vec()), Ok(bft_options()));
     }
 
     #[test]
-    fn each_broken_relation_is_named() {
+    fn each_violated_constraint_is_reported() {
         type Change = fn(&mut Options);
         let cases: [(Change, &str); 9] = [
             (
@@ -217,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_in_effect_must_be_good_too() {
+    fn effective_batch_limits_are_validated() {
         let size = |count, bytes| BatchSize {
             max_message_count: count,
             absolute_max_bytes: bytes,
@@ -239,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_without_effect_may_be_missing_as_in_fabrics_sample_profile() {
+    fn unused_batch_limits_may_be_missing() {
         let size = BatchSize {
             max_message_count: 500,
             absolute_max_bytes: 10_000_000,

@@ -1,4 +1,4 @@
-//! A received block against the block before it and the config in force.
+//! Verifies a received block against the previous block and the current config.
 //!
 //! ```text
 //! verify_block = verify_link        number and previous hash
@@ -6,8 +6,8 @@
 //!              + verify_signatures  policy BlockValidation of the config in force before the block
 //! ```
 //!
-//! Blocks from other nodes (in catch-up, onboarding and clients) must pass all three. After a config block, the
-//! [`Bundle`] made from it is in force. Source: `docs/spec/rules.md` §2.
+//! Blocks from other nodes (in catch-up, onboarding and clients) must pass all three. After a config block, its
+//! [`Bundle`] becomes the current config. Source: `docs/spec/rules.md` §2.
 
 mod signatures;
 #[cfg(test)]
@@ -28,50 +28,40 @@ pub(crate) use signatures::SlotOutline;
 /// Blocks written before Fabric 1.4.2 lack the fifth slot, which no hash or signature covers.
 const METADATA_SLOTS_MIN: usize = 4;
 
-/// Why a block is not the next block of its channel.
+/// An error from verifying a block as the next block of its channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BlockVerifyError {
     #[error("block has no header")]
     NoHeader,
-    /// Its number is not the next one.
     #[error("block has number {found}, expected {expected}")]
     Number {
-        /// The number that comes next.
         expected: BlockNumber,
         found: BlockNumber,
     },
-    /// It does not link to the block before it.
     #[error("previous hash of block {number} is not the hash of the block before it")]
     PreviousHash { number: BlockNumber },
-    /// It has too few metadata slots.
     #[error("block {number} has {found} metadata slots, expected at least {METADATA_SLOTS_MIN}")]
     MetadataSlots { number: BlockNumber, found: usize },
-    /// Its data is not well formed.
+    /// The block data is malformed.
     #[error("block {number}: {source}")]
-    Data {
-        number: BlockNumber,
-        /// What is wrong with the data.
-        source: IllFormed,
-    },
-    /// Its data is not what its header names.
+    Data { number: BlockNumber, source: IllFormed },
     #[error("data hash of block {number} is not the hash of its data")]
     DataHash { number: BlockNumber },
-    /// Its signature slot cannot be read.
+    /// The signature slot cannot be read.
     #[error("block {number}: {source}")]
     Metadata {
         number: BlockNumber,
-        /// What is wrong with the slot.
         source: MetadataError,
     },
     /// A signature's header cannot be read, which makes the block invalid whatever the other signatures are.
     #[error("block {number}: header of signature {index} does not decode: {source}")]
     SignatureHeader {
         number: BlockNumber,
-        /// Which signature, from 0.
+        /// Zero-based index of the signature.
         index: usize,
         source: prost::DecodeError,
     },
-    /// Its signatures do not satisfy the policy.
+    /// The signatures do not satisfy the policy.
     #[error("signatures of block {number}: {source}")]
     Signatures {
         number: BlockNumber,
@@ -79,8 +69,7 @@ pub enum BlockVerifyError {
     },
 }
 
-/// Checks everything that makes `block` the one after `previous`, where `bundle` is the config in force
-/// between them.
+/// Verifies that `block` is a valid successor of `previous`. `bundle` is the config that applies after `previous`.
 pub fn verify_block(previous: &BlockHeader, block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
     verify_link(previous, block)?;
     verify_content(block)?;
@@ -125,16 +114,17 @@ pub fn verify_signatures(block: &Block, bundle: &Bundle) -> Result<(), BlockVeri
     proving_signatures(block, bundle).map(drop)
 }
 
-/// The same, and returns slot 0 with only the signatures that count.
+/// Like [`verify_signatures`], but also returns slot 0 with only the signatures that count.
 pub(crate) fn proving_signatures(block: &Block, bundle: &Bundle) -> Result<Metadata, BlockVerifyError> {
-    // Signers may be named by number only if the capabilities allow it, or on a BFT channel, whose blocks have no others.
+    // Signers may be identified by consenter ID only if the capabilities allow it, or on a BFT channel, whose blocks
+    // use no other form.
     let by_number = bundle.capabilities().v3() || bundle.orderer().is_bft();
     let consenters = by_number.then_some(&bundle.orderer().consenters[..]);
     signatures::proof(block, bundle, consenters)
 }
 
-/// Checks the signatures of a config block somewhere behind `bundle`, whose channel may have migrated to BFT since. Its signers are
-/// then the consenters that it lists itself, and must satisfy the policy of `bundle` all the same.
+/// Checks the signatures of a config block at any height after `bundle`. If the channel has since migrated to BFT, the
+/// signers are the consenters listed in the block, and they must still satisfy the policy of `bundle`.
 pub fn verify_later_config(block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
     match listed_consenters(block).filter(|_| !bundle.orderer().is_bft()) {
         Some(consenters) => signatures::proof(block, bundle, Some(&consenters)).map(drop),
@@ -188,8 +178,8 @@ pub(crate) fn without_additions(
     SealedBlock::seal(&block)
 }
 
-/// Checks that a signature of `identity` alone satisfies `BlockValidation` of `bundle`, so that others accept the
-/// blocks that it signs. Not for BFT, where one signature is never enough. It signs nothing: an HSM may be slow.
+/// Checks that a signature of `identity` alone satisfies `BlockValidation` of `bundle`, so that other nodes accept its
+/// blocks. Not for BFT, where one signature is never enough. Does not sign anything, because an HSM may be slow.
 pub fn accepts_signer(bundle: &Bundle, identity: &SigningIdentity) -> Result<(), PolicyError> {
     let unknown = || PolicyError::Unknown {
         policy: BLOCK_VALIDATION_PATH.to_owned(),

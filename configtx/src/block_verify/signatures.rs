@@ -31,12 +31,12 @@ pub(crate) struct SlotOutline {
     signatures: Vec<()>,
 }
 
-/// The signer that a signature names.
+/// The signer identified by a signature.
 struct Signer<'a> {
     identity: Vec<u8>,
     /// The header that the signature covers.
     header_bytes: &'a [u8],
-    /// Whether that header has its canonical encoding.
+    /// Whether that header is canonically encoded.
     is_canonical: bool,
     is_by_number: bool,
     /// The view of a BFT channel, if the signature names one.
@@ -45,15 +45,15 @@ struct Signer<'a> {
 
 /// A signature after verification.
 struct Checked {
-    /// Its index in the slot.
+    /// Index in the slot.
     index: usize,
     is_by_number: bool,
     made_for: Option<u64>,
     signer: Result<AnyIdentity, RejectedSignature>,
 }
 
-/// Checks `BlockValidation` of `bundle`, and returns slot 0 with only the signatures that count: valid, made for one view, and one
-/// for each signer. `consenters` are the signers that signatures may name by number, if the channel allows that.
+/// Checks `BlockValidation` of `bundle`, and returns slot 0 with only the signatures that count: valid, from one view,
+/// and one per signer. `consenters` are the signers that signatures may identify by ID, if the channel allows that.
 pub(super) fn proof(
     block: &Block,
     bundle: &Bundle,
@@ -144,13 +144,13 @@ fn satisfying<'a>(checked: &'a [Checked], bundle: &Bundle) -> Result<Vec<&'a Che
     verdict
 }
 
-/// Returns the signatures that `policy` has a use for, in their order.
+/// Returns the signatures that are relevant to `policy`, in their original order.
 fn evaluate<'a>(policy: &Policy, together: &[&'a Checked]) -> Result<Vec<&'a Checked>, PolicyError> {
     let mut valid: Vec<_> = together
         .iter()
         .filter_map(|one| Some((*one, one.signer.as_ref().ok()?)))
         .collect();
-    // Of two signatures of a consenter, BFT can only use the one that names it by number.
+    // If a consenter signed twice, BFT can only use the signature that identifies it by ID.
     valid.sort_by_key(|(one, _)| !one.is_by_number);
     let mut seen = BTreeSet::new();
     valid.retain(|&(_, signer)| seen.insert(signer.signer_key()));
@@ -162,7 +162,7 @@ fn evaluate<'a>(policy: &Policy, together: &[&'a Checked]) -> Result<Vec<&'a Che
     Ok(valid.into_iter().map(|(one, _)| one).collect())
 }
 
-/// Finds the signer; none for an identifier that no consenter has. One block may have both kinds of header.
+/// Returns the signer, or `None` if no consenter has the identifier. A block may have both kinds of header.
 fn signer<'a>(
     signature: &'a MetadataSignature,
     consenters: Option<&[Consenter]>,

@@ -21,7 +21,7 @@ fn bundle(path: &str) -> Bundle {
     Bundle::from_block(&block(path)).unwrap()
 }
 
-/// The first node of the vectors, speaking for `msp_id`.
+/// The first node of the test vectors, signing as a member of `msp_id`.
 fn first_node(msp_id: &str) -> SigningIdentity {
     node(1, msp_id)
 }
@@ -35,7 +35,7 @@ fn node(number: u32, msp_id: &str) -> SigningIdentity {
 }
 
 #[test]
-fn blocks_are_taken_from_nodes_of_the_channels_organisations_alone() {
+fn only_nodes_of_channel_organisations_may_sign_blocks() {
     let bundle = bundle("ecdsa/blocks/raft-three.block");
     assert_eq!(accepts_signer(&bundle, &first_node("OrdererMSP")), Ok(()));
     let refused = accepts_signer(&bundle, &first_node("OtherMSP")).unwrap_err();
@@ -51,7 +51,7 @@ struct SignatureCase {
 }
 
 #[test]
-fn block_signatures_are_judged_as_by_the_reference() {
+fn block_signature_results_match_fabric() {
     for set in ["ecdsa", "ed25519"] {
         let cases = std::fs::read(vectors().join(set).join("blocksigs/cases.json")).unwrap();
         let cases: Vec<SignatureCase> = serde_json::from_slice(&cases).unwrap();
@@ -100,7 +100,7 @@ fn chains_of_live_orderers_verify_block_by_block() {
 }
 
 #[test]
-fn a_config_of_a_channel_that_has_become_one_of_bft_is_known_by_signers_of_the_policy_before() {
+fn config_after_bft_migration_verifies_against_earlier_policy() {
     let raft = bundle("ecdsa/blocks/raft-three.block");
     let blocks = (1..4).map(|number| block(&format!("ecdsa/chain/bft-four/o1-00{number}.block")));
     let mut later = blocks.into_iter().find(block::is_config_block).unwrap();
@@ -127,7 +127,7 @@ fn rewrite_slot(block: &mut Block, change: impl FnOnce(&mut Metadata)) {
 }
 
 #[test]
-fn a_block_that_does_not_follow_is_refused() {
+fn block_with_broken_link_is_rejected() {
     let number = BlockNumber(1);
     assert_eq!(changed(|b| b.header = None), BlockVerifyError::NoHeader);
     assert_eq!(
@@ -144,7 +144,7 @@ fn a_block_that_does_not_follow_is_refused() {
 }
 
 #[test]
-fn a_block_whose_content_was_touched_is_refused() {
+fn block_with_modified_content_is_rejected() {
     let number = BlockNumber(1);
     assert_eq!(
         changed(|b| b.metadata = Some(BlockMetadata::default())),
@@ -172,7 +172,7 @@ fn a_block_whose_content_was_touched_is_refused() {
 }
 
 #[test]
-fn a_block_without_good_signatures_is_refused() {
+fn block_without_valid_signatures_is_rejected() {
     let broken = Bytes::from_static(&[0xff]);
     assert!(matches!(
         changed(|b| b.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = broken.clone()),
@@ -234,7 +234,7 @@ fn block_with_excess_signatures_is_rejected() {
     let bundle = bundle("ecdsa/blocks/bft-four.block");
     let mut taken = Vec::new();
     for count in [1_000, 2_000, 4_000] {
-        // Behind a valid quorum, so that the first list satisfies the policy and the test stays short.
+        // Appended after a valid quorum, so that the first list satisfies the policy and the test stays short.
         let mut block = block("ecdsa/blocksigs/bft-three.block");
         let mut views = Vec::new();
         rewrite_slot(&mut block, |slot| {
@@ -329,7 +329,7 @@ fn excess_signatures_are_rejected_before_they_are_decoded() {
 
 proptest! {
     #[test]
-    fn a_damaged_block_is_refused_or_accepted_without_panic(
+    fn corrupt_block_never_panics(
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)
     ) {
         let genesis = block("ecdsa/chain/bft-four/o1-000.block");

@@ -1,11 +1,11 @@
-//! Why a config is refused as a whole.
+//! Errors that invalidate a whole config.
 
 use crate::config_block::ConfigBlockError;
 use crate::policy::PolicyTreeError;
 use crate::structure::StructureError;
 use crate::tree::IllegalKey;
 
-/// Why there is no [`Bundle`](super::Bundle) for a config.
+/// An error from building a [`Bundle`](super::Bundle).
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
     /// The block holds no config.
@@ -17,7 +17,7 @@ pub enum BundleError {
     /// Capabilities without the value `Capabilities` in the orderer group.
     #[error("capabilities of group {group} need capabilities of the Orderer group first")]
     CapabilitiesWithoutOrderer { group: &'static str },
-    /// A group, a value or an MSP is wrong. Tools compare the beginning of this text.
+    /// A group, a value or an MSP is invalid. Tools match the prefix of this message.
     #[error("initializing channelconfig failed: {0}")]
     Structure(#[source] StructureError),
     /// A policy does not compile.
@@ -27,12 +27,12 @@ pub enum BundleError {
     Key(#[from] IllegalKey),
 }
 
-/// A config that asks for features this program does not have.
+/// The config requires capabilities that this version does not support.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{group} capabilities {} are required but not supported", names.join(", "))]
 pub struct UnsupportedCapabilities {
-    /// The group that asks.
+    /// The group that requires the capabilities.
     pub group: &'static str,
-    /// What it asks for.
+    /// The unsupported capabilities.
     pub names: Vec<String>,
 }

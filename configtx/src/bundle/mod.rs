@@ -1,4 +1,4 @@
-//! One configuration of a channel, parsed and checked once, then only read.
+//! A channel configuration, parsed and validated once, and immutable afterwards.
 //!
 //! ```text
 //! config block -> ConfigBlock -> Bundle::new -> structure (rules.md 8.1), MSPs, policies
@@ -6,7 +6,7 @@
 //!                                    `-> check_supported (8.2): can this program act on it?
 //! ```
 //!
-//! A node holds the config in force as an `Arc<Bundle>`, and swaps the pointer when a config block is written.
+//! A node holds the current config as an `Arc<Bundle>`, and swaps the pointer when a config block is written.
 
 mod error;
 #[cfg(test)]
@@ -64,7 +64,7 @@ impl Bundle {
 
     /// Parses and checks `config` against `docs/spec/rules.md` §8.1.
     ///
-    /// Does not check whether this program knows its capabilities: see [`check_supported`](Self::check_supported).
+    /// Does not check whether its capabilities are supported: see [`check_supported`](Self::check_supported).
     pub fn new(channel_id: ChannelId, config: Config) -> Result<Self, BundleError> {
         let root = config.channel_group.as_ref().ok_or(BundleError::NoChannelGroup)?;
         check_capabilities_order(root)?;
@@ -95,12 +95,12 @@ impl Bundle {
         &self.channel_id
     }
 
-    /// The number of the config, from 0.
+    /// The config sequence number, starting at 0.
     pub fn sequence(&self) -> ConfigSeq {
         ConfigSeq(self.config.sequence)
     }
 
-    /// The config it was made from.
+    /// The underlying config.
     pub fn config(&self) -> &Config {
         &self.config
     }
@@ -110,7 +110,7 @@ impl Bundle {
         &self.tree
     }
 
-    /// A field of the config block that this program does not know, and [`config`](Self::config) therefore lacks.
+    /// An unknown field in the config block, which [`config`](Self::config) therefore omits.
     pub fn unknown_field(&self) -> Option<&UnknownField> {
         self.unknown_field.as_ref()
     }
@@ -124,12 +124,12 @@ impl Bundle {
         &self.orderer
     }
 
-    /// Settings of the applications; none without such a group.
+    /// Application settings, or `None` if there is no application group.
     pub fn application(&self) -> Option<&ApplicationConfig> {
         self.application.as_ref()
     }
 
-    /// Features switched by the channel's capabilities.
+    /// Features enabled by the channel's capabilities.
     pub fn capabilities(&self) -> &ChannelCapabilities {
         &self.channel.capabilities
     }
@@ -148,7 +148,7 @@ impl Bundle {
         &self.policies
     }
 
-    /// The policy at `path`, absolute or seen from the root group.
+    /// The policy at `path`, which is absolute or relative to the root group.
     pub fn policy(&self, path: &str) -> Option<&Arc<Policy>> {
         self.policies.get(path)
     }
@@ -158,7 +158,7 @@ impl Bundle {
         self.has_consortiums
     }
 
-    /// Checks that this program knows every capability an orderer must know (`docs/spec/rules.md` §8.2).
+    /// Checks that every capability required of an orderer is supported (`docs/spec/rules.md` §8.2).
     pub fn check_supported(&self) -> Result<(), UnsupportedCapabilities> {
         for (group, names) in [
             (keys::ORDERER, self.orderer.capabilities.unsupported()),
@@ -175,7 +175,7 @@ impl Bundle {
     }
 }
 
-/// Channel and application may only require features once the orderer group says it knows of features.
+/// The channel and application groups may only have capabilities if the orderer group has them.
 fn check_capabilities_order(root: &ConfigGroup) -> Result<(), BundleError> {
     let has = |group: &ConfigGroup| group.values.contains_key(keys::CAPABILITIES);
     let Some(orderer) = root.groups.get(keys::ORDERER) else {
@@ -229,7 +229,7 @@ impl Groups {
     }
 }
 
-/// Checks the group of a system channel, and keeps nothing of it.
+/// Validates the consortiums group of a system channel, and discards its content.
 fn check_consortiums(group: &GroupAt<'_>, msps: &mut Msps) -> Result<(), StructureError> {
     group.check_values(&[])?;
     for consortium in group.children() {

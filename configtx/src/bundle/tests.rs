@@ -49,7 +49,7 @@ fn application(root: &mut ConfigGroup) -> &mut ConfigGroup {
 }
 
 #[test]
-fn the_reference_genesis_blocks_are_accepted() {
+fn fabric_genesis_blocks_are_accepted() {
     for set in ["ecdsa", "ed25519"] {
         for name in [
             "bft-four",
@@ -82,7 +82,7 @@ fn organisations_have_their_msp_ids_and_addresses() {
 }
 
 #[test]
-fn unknown_capabilities_are_refused_only_by_who_must_support_them() {
+fn unknown_capabilities_fail_only_the_support_check() {
     let mut read = raft_three();
     let root = read.config.channel_group.as_mut().unwrap();
     let capabilities = Capabilities::decode(encode_capabilities(["V2_0", "V9_9"])).unwrap();
@@ -103,7 +103,7 @@ fn unknown_capabilities_are_refused_only_by_who_must_support_them() {
 }
 
 #[test]
-fn each_broken_rule_of_the_channel_group_is_named() {
+fn channel_group_violations_are_reported() {
     let addresses = OrdererAddresses {
         addresses: vec!["o1:7050".into()],
     };
@@ -168,7 +168,7 @@ fn each_broken_rule_of_the_channel_group_is_named() {
 }
 
 #[test]
-fn each_broken_rule_of_the_orderer_group_is_named() {
+fn orderer_group_violations_are_reported() {
     let size = |count, absolute, preferred| BatchSize {
         max_message_count: count,
         absolute_max_bytes: absolute,
@@ -253,7 +253,7 @@ fn acls_need_their_capability() {
 }
 
 #[test]
-fn one_msp_id_has_one_definition() {
+fn conflicting_msp_definitions_are_rejected() {
     let found = refused(|root| {
         let application = application(root);
         let mut twin = application.groups["Org1"].clone();
@@ -288,7 +288,7 @@ fn illegal_keys_are_refused() {
 }
 
 #[test]
-fn a_block_without_config_is_named_so() {
+fn non_config_block_is_reported() {
     for block in [Block::default(), vector("ecdsa/chain/raft-three/o1-001.block")] {
         assert_eq!(
             Bundle::from_block(&block).unwrap_err().to_string(),
@@ -298,7 +298,7 @@ fn a_block_without_config_is_named_so() {
 }
 
 #[test]
-fn every_element_is_listed_as_the_reference_lists_it() {
+fn flattened_config_matches_fabric() {
     use sha2::{Digest, Sha256};
     for set in ["ecdsa", "ed25519"] {
         for name in ["bft-four", "raft-one-v2", "raft-three-a3"] {
@@ -337,14 +337,14 @@ fn every_element_is_listed_as_the_reference_lists_it() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_reading_a_block_panic(bytes: Vec<u8>) {
+    fn arbitrary_block_bytes_never_panic(bytes: Vec<u8>) {
         if let Ok(block) = Block::decode(&bytes[..]) {
             let _ = Bundle::from_block(&block);
         }
     }
 
     #[test]
-    fn a_damaged_config_block_never_panics(damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)) {
+    fn corrupt_config_block_never_panics(damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)) {
         let mut bytes = vector_bytes("ecdsa/blocks/raft-one.block").to_vec();
         for (place, value) in damage {
             let place = place.index(bytes.len());

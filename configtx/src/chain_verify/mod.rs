@@ -1,4 +1,4 @@
-//! Verifies a chain of blocks in order: each against the block before it, and the config in force.
+//! Verifies a chain of blocks in order, each against the previous block and the current config.
 //!
 //! ```text
 //! block ──> ChainVerifier: link, config in force, next config ──> CheckedBlock: content, signatures
@@ -24,50 +24,44 @@ use crate::block_verify::{
 };
 use crate::validator::{self, CommitError};
 
-/// What is wrong with a block at its place in a chain.
+/// An error in a block, given its position in a chain.
 #[derive(Debug, thiserror::Error)]
 pub enum ChainError {
     #[error(transparent)]
     Seal(#[from] SealError),
-    /// Link, data or signatures are wrong.
+    /// The link, data or signatures are invalid.
     #[error(transparent)]
     Block(#[from] BlockVerifyError),
-    /// A config block whose config is not valid, or does not follow the one in force.
+    /// The block's config is invalid, or does not follow from the current config.
     #[error("config in block {number}: {source}")]
     Config {
         number: BlockNumber,
-        /// What is wrong with its config.
         source: Box<CommitError>,
     },
-    /// A chain begins with block 0, and another was given.
+    /// The first block of the chain is not block 0.
     #[error("block {number} was given as the genesis block")]
     NotGenesis { number: BlockNumber },
-    /// It does not say which config block is the newest one.
+    /// The block has no readable last config index.
     #[error("block {number}: {source}")]
     NoLastConfig {
         number: BlockNumber,
-        /// What is wrong with its metadata.
         source: MetadataError,
     },
-    /// It names the wrong block as the newest config block. A node that starts with such a block would apply the wrong
-    /// config.
-    #[error("block {number} names block {named} as the newest config, it is block {due}")]
+    /// The block's last config index is wrong. A node that starts from such a block would apply the wrong config.
+    #[error("block {number} names block {named} as the last config block, expected block {due}")]
     LastConfig {
         number: BlockNumber,
         named: BlockNumber,
-        /// What it should name.
+        /// The expected index.
         due: BlockNumber,
     },
-    /// Its two metadata slots that name the newest config block contradict each other.
-    #[error("block {number} names another config in metadata slot 1 than in slot 0")]
+    /// The two metadata slots that hold the last config index disagree.
+    #[error("block {number} has a different last config index in metadata slot 1 than in slot 0")]
     LastConfigs { number: BlockNumber },
-    /// It is of another channel.
-    #[error("block {number} is of channel {found}, not of {expected}")]
+    #[error("block {number} belongs to channel {found}, expected {expected}")]
     Channel {
         number: BlockNumber,
-        /// The channel it names.
         found: ChannelId,
-        /// The one that the chain is of.
         expected: ChannelId,
     },
 }
@@ -75,9 +69,9 @@ pub enum ChainError {
 /// Follows a chain and checks each block of it.
 #[derive(Clone, Debug, Default)]
 pub struct ChainVerifier {
-    /// The expected channel; none: that of the first config.
+    /// The expected channel. If `None`, the first config determines it.
     channel: Option<ChannelId>,
-    /// Number and header hash of the block before the next one; none at the beginning, and behind a gap.
+    /// Number and header hash of the previous block. `None` at the start and after a gap.
     previous: Option<(BlockNumber, Hash)>,
     config: Option<NewestConfig>,
 }
@@ -87,7 +81,7 @@ pub struct ChainVerifier {
 struct NewestConfig {
     number: BlockNumber,
     bundle: Arc<Bundle>,
-    /// True if it is certainly in force: no later block is missing, or a later one names it.
+    /// True if the config is known to be current: no later block is missing, or a later block refers to it.
     is_certain: bool,
 }
 
@@ -98,25 +92,25 @@ struct VerifiedBlock {
     config: Option<Arc<Bundle>>,
 }
 
-/// A block that was checked against those before it, and what is left to be checked of it.
+/// A block that was checked against its predecessors. Its content and signatures remain to be checked.
 #[derive(Debug)]
 pub struct CheckedBlock {
     pub faults: Vec<ChainError>,
-    /// The config that it brings.
+    /// The config that the block contains.
     pub config: Option<Arc<Bundle>>,
     brings_config: bool,
     block: Option<Block>,
-    /// The config for its signatures; none for block 0, or if it is unknown.
+    /// The config that validates the signatures. `None` for block 0, or if it is unknown.
     in_force: Option<Arc<Bundle>>,
 }
 
 impl CheckedBlock {
-    /// The block; none if it cannot be decoded, or was checked to the end.
+    /// Returns the block, or `None` if it cannot be decoded or all checks have finished.
     pub fn block(&self) -> Option<&Block> {
         self.block.as_ref()
     }
 
-    /// True for a config block, whatever is wrong with its config.
+    /// True for a config block, even if its config is invalid.
     pub fn brings_config(&self) -> bool {
         self.brings_config
     }
@@ -126,7 +120,7 @@ impl CheckedBlock {
         self.in_force.is_some()
     }
 
-    /// Checks what needs no other block: content and signatures.
+    /// Runs the checks that need no other block: content and signatures.
     pub fn finish(&mut self) {
         let Some(block) = self.block.take() else { return };
         let signatures = self.in_force.take();
@@ -138,7 +132,7 @@ impl CheckedBlock {
 }
 
 impl ChainVerifier {
-    /// Begins before block 0. Without `channel` the chain may be of any.
+    /// Starts before block 0. If `channel` is `None`, any channel is accepted.
     pub fn of(channel: Option<ChannelId>) -> Self {
         Self {
             channel,
@@ -146,8 +140,8 @@ impl ChainVerifier {
         }
     }
 
-    /// Continues after the block `previous` with this header hash. `bundle`, from block `config`, is in force. All of
-    /// this is trusted.
+    /// Resumes after the block with the number and header hash in `previous`. `bundle`, from block `config`, is the
+    /// current config. All arguments are trusted.
     pub fn after(previous: (BlockNumber, Hash), config: BlockNumber, bundle: Arc<Bundle>) -> Self {
         Self {
             channel: Some(bundle.channel_id().clone()),
@@ -160,13 +154,13 @@ impl ChainVerifier {
         }
     }
 
-    /// Checks `block` as the next one; returns the config in it. An error does not change the verifier.
+    /// Verifies `block` as the next block and returns its config, if any. On error the verifier is unchanged.
     pub fn check(&mut self, block: &SealedBlock) -> Result<Option<Arc<Bundle>>, ChainError> {
         self.verify(block).map(|verified| verified.config)
     }
 
-    /// The same for a block that is to be stored. Also returns the block without the additions that any source can make: invalid,
-    /// repeated and foreign signatures, and on a BFT channel the content of unsigned slots.
+    /// Verifies a block that will be stored. Also returns the block without the additions that any source can make:
+    /// invalid, duplicate and foreign signatures, and on a BFT channel the content of unsigned slots.
     pub fn check_for_storage(
         &mut self,
         block: &SealedBlock,
@@ -187,7 +181,7 @@ impl ChainVerifier {
         self.check_link(block)?;
         let decoded = block.decode()?;
         verify_content(&decoded)?;
-        // Before the config, which costs more: so only valid signers can cause that cost.
+        // Verify signatures before the more expensive config, so that only valid signers can cause that cost.
         let signers = self.in_force_before(number);
         let proof = signers.map(|bundle| proving_signatures(&decoded, &bundle));
         let proof = proof.transpose()?;
@@ -206,8 +200,8 @@ impl ChainVerifier {
         })
     }
 
-    /// Assumes that `block`, which may follow a gap, is the next one. The checks of that block then show whether the known config
-    /// is still current. A config block proves nothing about that, so it must be the next block in fact.
+    /// Assumes that `block`, which may follow a gap, is the next block. Verifying it then shows whether the known
+    /// config is still current. A config block cannot show that, so it must really be the next block.
     pub fn jump_to(&mut self, block: &SealedBlock) {
         let (number, next) = (block.number(), self.next());
         let is_data = block.decode().is_ok_and(|block| !is_config_block(&block));
@@ -221,7 +215,7 @@ impl ChainVerifier {
         }
     }
 
-    /// Checks the next block and continues after it, whatever its faults. [`CheckedBlock::finish`] does the remaining
+    /// Checks the next block and advances past it, even if it is invalid. [`CheckedBlock::finish`] runs the remaining
     /// checks.
     pub fn take(&mut self, block: &SealedBlock) -> CheckedBlock {
         let (number, mut faults) = (block.number(), Vec::new());
@@ -243,7 +237,7 @@ impl ChainVerifier {
         }
     }
 
-    /// Notes that blocks are missing before the next one: it links to nothing, and a config may be missing.
+    /// Records a gap before the next block: its link cannot be checked, and a config block may be missing.
     pub fn skip(&mut self) {
         self.previous = None;
         if let Some(config) = &mut self.config {
@@ -266,12 +260,12 @@ impl ChainVerifier {
         self.bundle().is_some_and(|bundle| bundle.orderer().is_bft())
     }
 
-    /// Number and header hash of the last block; none at the beginning, and behind a gap.
+    /// Number and header hash of the last block. `None` at the start and after a gap.
     pub fn tip(&self) -> Option<(BlockNumber, Hash)> {
         self.previous
     }
 
-    /// The block that is due.
+    /// The number of the next expected block.
     pub fn next(&self) -> BlockNumber {
         self.previous
             .map_or(BlockNumber::GENESIS, |(number, _)| number.next())
@@ -292,8 +286,7 @@ impl ChainVerifier {
         Ok(())
     }
 
-    /// Both slots must name the newest config block. After a gap, this confirms that the known config is still in
-    /// force.
+    /// Both slots must name the newest config block. After a gap, this confirms that the known config is still current.
     fn check_last_config(&mut self, number: BlockNumber, block: &Block, faults: &mut Vec<ChainError>) {
         let named = match block::last_config(block) {
             Ok(named) => named,
@@ -325,14 +318,14 @@ impl ChainVerifier {
         }
     }
 
-    /// The config that says who may sign block `number`; unknown for block 0, and after a gap.
+    /// The config that determines who may sign block `number`. Unknown for block 0 and after a gap.
     fn in_force_before(&self, number: BlockNumber) -> Option<Arc<Bundle>> {
         let known = self.config.as_ref().filter(|config| config.is_certain);
         let known = known.filter(|_| number != BlockNumber::GENESIS);
         known.map(|config| Arc::clone(&config.bundle))
     }
 
-    /// Applies the config of a config block. If none can be read, the old one stays in force.
+    /// Applies the config of a config block. If it cannot be read, the previous config remains current.
     fn enter_config(
         &mut self,
         number: BlockNumber,

@@ -15,7 +15,7 @@ fn vectors() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors")
 }
 
-/// What live reference orderers made: set and channel.
+/// Chains recorded from live Fabric orderers, as set and channel.
 const CHAINS: [&str; 5] = [
     "ecdsa/chain/raft-one",
     "ecdsa/chain/raft-three",
@@ -24,12 +24,12 @@ const CHAINS: [&str; 5] = [
     "ed25519/chain/raft-three",
 ];
 
-/// The chain as its first orderer has it.
+/// The first orderer's copy of the chain.
 fn chain(name: &str) -> Vec<SealedBlock> {
     chain_of(name, 1)
 }
 
-/// The chain as one of its orderers has it; empty if there are fewer.
+/// The given orderer's copy of the chain, or empty if there is no such orderer.
 fn chain_of(name: &str, orderer: u32) -> Vec<SealedBlock> {
     let read = |number| std::fs::read(vectors().join(format!("{name}/o{orderer}-{number:03}.block")));
     let blocks = (0..).map_while(|number: u32| read(number).ok());
@@ -75,7 +75,7 @@ fn sealed(mut block: Block, last_config: u64) -> SealedBlock {
     SealedBlock::seal(&block).unwrap()
 }
 
-/// Block 1 behind `genesis`, by an administrator's update of the batch timeout. The config in it has `timeout`.
+/// Builds block 1 after `genesis` from an admin's update of the batch timeout. The block's config contains `timeout`.
 fn reconfigured(genesis: &SealedBlock, timeout: &str) -> Block {
     let bundle = Bundle::from_block(&genesis.decode().unwrap()).unwrap();
     let value = |timeout: &str| BatchTimeout {
@@ -104,7 +104,7 @@ fn reconfigured(genesis: &SealedBlock, timeout: &str) -> Block {
 }
 
 #[test]
-fn chains_of_reference_orderers_are_right_block_by_block_and_as_a_whole() {
+fn fabric_chains_verify() {
     let all = CHAINS
         .iter()
         .flat_map(|name| (1..=4).map(move |orderer| chain_of(name, orderer)));
@@ -126,13 +126,13 @@ fn chains_of_reference_orderers_are_right_block_by_block_and_as_a_whole() {
 }
 
 #[test]
-fn a_config_that_does_not_follow_from_its_update_is_refused_though_it_is_signed_and_valid() {
+fn signed_config_that_contradicts_its_update_is_rejected() {
     let genesis = chain("ecdsa/chain/raft-three").remove(0);
     let first = |timeout| sealed(reconfigured(&genesis, timeout), 1);
     let mut verifier = ChainVerifier::default();
     verifier.check(&genesis).unwrap();
 
-    // Whoever looks at links, signatures and the config as it stands takes it.
+    // The block passes if only its link, signatures and resulting config are checked.
     let (forged, before) = (
         first("4s"),
         Bundle::from_block(&genesis.decode().unwrap()).unwrap(),
@@ -151,7 +151,7 @@ fn a_config_that_does_not_follow_from_its_update_is_refused_though_it_is_signed_
 }
 
 #[test]
-fn a_block_that_names_another_config_as_the_newest_one_is_refused() {
+fn wrong_last_config_index_is_rejected() {
     let genesis = chain("ecdsa/chain/raft-three").remove(0);
     let mut verifier = ChainVerifier::default();
     verifier.check(&genesis).unwrap();
@@ -160,12 +160,12 @@ fn a_block_that_names_another_config_as_the_newest_one_is_refused() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "block 1 names block 0 as the newest config, it is block 1"
+        "block 1 names block 0 as the last config block, expected block 1"
     );
 }
 
 #[test]
-fn behind_a_gap_a_block_that_names_the_known_config_makes_it_certain_again() {
+fn last_config_index_confirms_known_config_after_gap() {
     let chain = chain("ecdsa/chain/raft-three");
     let mut verifier = ChainVerifier::of(Some(ChannelId::parse("raft-three").unwrap()));
     verifier.take(&chain[0]);

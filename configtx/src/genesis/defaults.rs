@@ -1,18 +1,18 @@
-//! What stands in a genesis block where a profile says nothing (`docs/spec/rules.md` §5).
+//! Defaults for values that a profile omits (`docs/spec/rules.md` §5).
 
 use protos::wire::etcdraft;
 use protos::wire::orderer::{BatchSize, smartbft};
 
 use crate::duration::GoDuration;
 
-/// How long a block stays open.
+/// Default time to wait before cutting a block.
 pub const BATCH_TIMEOUT: GoDuration = GoDuration::from_nanos(2_000_000_000);
 
 const MAX_MESSAGE_COUNT: u32 = 500;
 const ABSOLUTE_MAX_BYTES: u32 = 10 * 1024 * 1024;
 const PREFERRED_MAX_BYTES: u32 = 2 * 1024 * 1024;
 
-/// Completes a batch size: each part on its own.
+/// Fills in the default for each unset field of a batch size.
 pub fn batch_size(given: &BatchSize) -> BatchSize {
     BatchSize {
         max_message_count: or(given.max_message_count, MAX_MESSAGE_COUNT),
@@ -21,7 +21,7 @@ pub fn batch_size(given: &BatchSize) -> BatchSize {
     }
 }
 
-/// Completes raft options: each on its own.
+/// Fills in the default for each unset Raft option.
 pub fn raft_options(given: &etcdraft::Options) -> etcdraft::Options {
     etcdraft::Options {
         tick_interval: if given.tick_interval.is_empty() {
@@ -36,7 +36,7 @@ pub fn raft_options(given: &etcdraft::Options) -> etcdraft::Options {
     }
 }
 
-/// The options of a BFT channel that sets none.
+/// Default options of a BFT channel.
 pub fn bft_options() -> smartbft::Options {
     smartbft::Options {
         request_batch_max_count: 100,

@@ -123,8 +123,8 @@ fn orderer_group(orderer: &OrdererProfile, v3: bool) -> Result<ConfigGroup, Gene
     Ok(group)
 }
 
-/// Puts the values `ConsensusType` and, for types that have their members there, `Orderers`; BFT also decides the policy
-/// `BlockValidation`.
+/// Sets `ConsensusType`, and `Orderers` for types that list their members there. For BFT, also sets the
+/// `BlockValidation` policy.
 fn put_consensus(group: &mut ConfigGroup, consensus: &Consensus) -> Result<(), GenesisError> {
     let (kind, metadata) = match consensus {
         Consensus::Solo => (SOLO, Bytes::new()),
@@ -183,7 +183,7 @@ fn check_raft(metadata: &etcdraft::ConfigMetadata) -> Result<etcdraft::ConfigMet
     })
 }
 
-/// Checks [completed](defaults::raft_options) raft options against each other.
+/// Checks that Raft options [with defaults applied](defaults::raft_options) are consistent.
 pub fn check_raft_options(options: &etcdraft::Options) -> Result<(), GenesisError> {
     let interval: Result<GoDuration, _> = options.tick_interval.parse();
     interval.map_err(GenesisError::TickInterval)?;
@@ -302,7 +302,7 @@ fn org_group(path: &str, org: &Organization) -> Result<ConfigGroup, GenesisError
     Ok(group)
 }
 
-/// A group with its policies. Like every element made here it answers to `Admins`, unless said otherwise.
+/// Creates a group with its policies. Its mod policy is `Admins`, the default for all elements created here.
 fn new_group(path: &str, given: &Policies, required: &[&'static str]) -> Result<ConfigGroup, GenesisError> {
     if let Some(policy) = required.iter().find(|policy| !given.contains_key(**policy)) {
         return Err(GenesisError::PolicyMissing {

@@ -1,7 +1,7 @@
-//! A channel's first block, out of a [`Profile`].
+//! Builds a channel's genesis block from a [`Profile`].
 //!
-//! A profile is plain data: tools make it from YAML files, folders of certificates, and policy expressions. The same
-//! profile, nonce and time always give the same bytes.
+//! A profile is plain data, which tools build from YAML files, certificate directories and policy expressions. The same
+//! profile, nonce and time always produce the same bytes.
 //!
 //! ```text
 //! Profile -> channel_group() -> block()
@@ -42,41 +42,41 @@ pub use policies::{any_of_roles, implicit, signature};
 /// Bytes of the nonce in a genesis block's header.
 pub const NONCE_BYTES: usize = 24;
 
-/// Everything a genesis block is made of.
+/// The input for building a genesis block.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Profile {
-    /// Value `Consortium`; none when empty.
+    /// The `Consortium` value. Omitted if empty.
     pub consortium: String,
     /// Channel capabilities.
     pub capabilities: CapabilityNames,
     /// By name; `Readers`, `Writers` and `Admins` are required.
     pub policies: Policies,
-    /// Group `Orderer`.
+    /// The `Orderer` group.
     pub orderer: OrdererProfile,
-    /// Group `Application`; required unless there are consortiums.
+    /// The `Application` group. Required unless there are consortiums.
     pub application: Option<ApplicationProfile>,
-    /// Group `Consortiums` by name, of a system channel: such a block can be made, and not be joined.
+    /// The `Consortiums` group of a system channel, by name. Such a block can be built, but nodes cannot join it.
     pub consortiums: Option<BTreeMap<String, Vec<Organization>>>,
 }
 
-/// The names a value `Capabilities` lists: none leaves the value out, an empty set writes it empty.
+/// The names in a `Capabilities` value. `None` omits the value, and an empty set writes an empty value.
 pub type CapabilityNames = Option<BTreeSet<String>>;
 
 /// Policies of one group, by name.
 pub type Policies = BTreeMap<String, Policy>;
 
-/// Group `Orderer`.
+/// The `Orderer` group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OrdererProfile {
     /// Type and metadata of the consensus, and its members.
     pub consensus: Consensus,
     /// Channel-wide `host:port`; not allowed with capability `V3_0`.
     pub addresses: Vec<String>,
-    /// 0 stands for [`BATCH_TIMEOUT`].
+    /// 0 selects [`BATCH_TIMEOUT`].
     pub batch_timeout: GoDuration,
-    /// Each field that is 0 stands for its default, see [`batch_size`].
+    /// Fields that are 0 use their defaults; see [`batch_size`].
     pub batch_size: BatchSize,
-    /// Value `ChannelRestrictions`.
+    /// The `ChannelRestrictions` value.
     pub channels_max: u64,
     /// Organisations that run orderers.
     pub organizations: Vec<Organization>,
@@ -92,26 +92,26 @@ pub enum Consensus {
     /// A single node.
     #[default]
     Solo,
-    /// Raft. Each option that is 0 or empty stands for its default, see [`raft_options`].
+    /// Raft. Options that are 0 or empty use their defaults; see [`raft_options`].
     Etcdraft(etcdraft::ConfigMetadata),
     Bft {
         /// Members, in the order of their identifiers in policies.
         consenters: Vec<Consenter>,
-        /// All options; none stands for [`bft_options`], and options given in part are not completed.
+        /// `None` selects [`bft_options`]. Partial options are not filled in with defaults.
         options: Option<Box<smartbft::Options>>,
     },
-    /// A type that this crate does not know.
+    /// A consensus type unknown to this crate.
     Other {
         /// Value of `ConsensusType.type`.
         kind: String,
-        /// Members, for the value `Orderers`; none leaves it out.
+        /// Members for the `Orderers` value, which is omitted if there are none.
         consenters: Vec<Consenter>,
         /// Opaque metadata of the consensus type.
         metadata: Bytes,
     },
 }
 
-/// Group `Application`.
+/// The `Application` group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ApplicationProfile {
     /// Organisations that use the channel.
@@ -120,14 +120,14 @@ pub struct ApplicationProfile {
     pub policies: Policies,
     /// Application capabilities.
     pub capabilities: CapabilityNames,
-    /// Resource name to the policy that guards it; the value `ACLs` is left out when empty.
+    /// Maps resource names to the policies that guard them. The `ACLs` value is omitted if this is empty.
     pub acls: BTreeMap<String, String>,
 }
 
-/// One organisation, wherever it stands.
+/// An organisation in any group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Organization {
-    /// Name of its group. Of two with one name the later wins.
+    /// The name of its group. If two organisations share a name, the later one wins.
     pub name: String,
     /// Its MSP; the MSP ID is inside.
     pub msp: MspConfig,
@@ -135,17 +135,17 @@ pub struct Organization {
     pub policies: Policies,
     /// `host:port` of its orderers; required in orderer organisations with capability `V3_0`.
     pub endpoints: Vec<String>,
-    /// First contacts of an application organisation.
+    /// Anchor peers of an application organisation.
     pub anchor_peers: Vec<AnchorPeer>,
 }
 
-/// What is missing in a profile, or contradicts itself.
+/// An error for an incomplete or inconsistent profile.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GenesisError {
     /// A required policy is missing.
     #[error("{group}: no {policy} policy defined")]
     PolicyMissing {
-        /// Path of the group, such as `/Channel/Orderer/Org1`; of an organisation by itself its name.
+        /// Path of the group, such as `/Channel/Orderer/Org1`, or the name of a standalone organisation.
         group: String,
         /// Name of the policy.
         policy: &'static str,
@@ -159,7 +159,7 @@ pub enum GenesisError {
          ({addresses}): give each orderer organisation endpoints"
     )]
     GlobalAddresses {
-        /// Those given.
+        /// The configured addresses.
         addresses: String,
     },
     /// BFT without capability `V3_0`.
@@ -184,13 +184,13 @@ pub enum GenesisError {
     ConsenterField {
         host: String,
         port: u32,
-        /// What is missing.
+        /// The missing field.
         field: &'static str,
     },
-    /// A raft tick interval that is no duration.
+    /// The Raft tick interval is not a valid duration.
     #[error("etcdraft TickInterval: {0}")]
     TickInterval(DurationError),
-    /// Elections would come before heartbeats.
+    /// The election timeout would expire before a heartbeat is sent.
     #[error("etcdraft ElectionTick ({election}) must be greater than HeartbeatTick ({heartbeat})")]
     ElectionTick {
         /// Election ticks after defaults.
@@ -200,10 +200,10 @@ pub enum GenesisError {
     },
 }
 
-/// Makes the genesis block of `channel` out of `profile`.
+/// Builds the genesis block of `channel` from `profile`.
 ///
-/// The channel's name is not checked here, but when a node joins: tools may make blocks with any name. `nonce` should
-/// be random, `now` is written in whole seconds (times before 1970 as 1970).
+/// The channel name is validated when a node joins, not here, so tools may build blocks with any name. `nonce` should
+/// be random. `now` is truncated to seconds, and times before 1970 are clamped to 1970.
 pub fn genesis_block(
     profile: &Profile,
     channel: &str,

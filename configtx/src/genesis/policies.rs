@@ -19,7 +19,7 @@ pub fn implicit(rule: Rule, sub_policy: &str) -> Policy {
     }
 }
 
-/// A policy over signatures.
+/// A signature policy.
 pub fn signature(envelope: &SignaturePolicyEnvelope) -> Policy {
     Policy {
         r#type: PolicyType::Signature as i32,
@@ -47,7 +47,7 @@ pub fn any_of_roles(msp_id: &str, roles: &[MspRoleType]) -> Policy {
     })
 }
 
-/// Needs no signature.
+/// A policy that requires no signature.
 pub(super) fn accept_all() -> Policy {
     signature(&SignaturePolicyEnvelope {
         version: 0,

@@ -91,7 +91,7 @@ fn made(profile: &Profile) -> Result<Block, GenesisError> {
 }
 
 #[test]
-fn a_small_profile_gives_these_bytes() {
+fn small_profile_produces_expected_bytes() {
     let block = made(&profile()).unwrap();
     let header = block.header.as_ref().unwrap();
     assert!(header.number == 0 && header.previous_hash.is_empty());
@@ -129,7 +129,7 @@ fn the_block_is_a_valid_config_with_the_usual_defaults() {
 }
 
 #[test]
-fn the_header_says_config_in_whole_seconds_with_the_nonces_tx_id() {
+fn header_has_config_type_whole_seconds_and_tx_id() {
     let block = made(&profile()).unwrap();
     let entry = block.data.unwrap().data.remove(0);
     let opened = protos::envelope::Opened::open(entry).unwrap();
@@ -144,7 +144,7 @@ fn the_header_says_config_in_whole_seconds_with_the_nonces_tx_id() {
     assert_eq!(signature_header.nonce.len(), NONCE_BYTES);
 }
 
-/// Reads a profile back out of a block of the reference.
+/// Reconstructs a profile from a Fabric block.
 fn profile_of(block: &Block) -> Profile {
     let config = ConfigBlock::read(block).unwrap().config;
     let bundle = Bundle::from_block(block).unwrap();
@@ -215,7 +215,7 @@ fn profile_of(block: &Block) -> Profile {
 }
 
 #[test]
-fn the_reference_tools_blocks_are_made_again_from_their_content() {
+fn fabric_genesis_blocks_are_reproduced() {
     for set in ["ecdsa", "ed25519"] {
         for name in [
             "bft-four",
@@ -234,7 +234,7 @@ fn the_reference_tools_blocks_are_made_again_from_their_content() {
 }
 
 #[test]
-fn bft_replaces_whatever_block_validation_was_given() {
+fn bft_overrides_given_block_validation_policy() {
     let mut profile = profile_of(&vector("ecdsa/blocks/bft-four.block"));
     let computed = channel_group(&profile).unwrap();
     let given = implicit(Rule::Any, "Writers");
@@ -243,7 +243,7 @@ fn bft_replaces_whatever_block_validation_was_given() {
 }
 
 #[test]
-fn what_a_profile_lacks_is_named() {
+fn incomplete_profile_reports_missing_part() {
     type Change = fn(&mut Profile);
     let cases: [(Change, &str); 9] = [
         (
@@ -311,7 +311,7 @@ fn what_a_profile_lacks_is_named() {
 }
 
 #[test]
-fn a_system_channel_can_be_made() {
+fn system_channel_block_can_be_built() {
     let mut profile = profile();
     let organizations = profile.application.take().unwrap().organizations;
     profile.consortiums = Some(BTreeMap::from([("Sample".to_owned(), organizations)]));

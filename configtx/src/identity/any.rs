@@ -54,8 +54,8 @@ impl AnyIdentity {
         }
     }
 
-    /// Refuses an Idemix identity whose valid proof is for another pseudonym. This is an intake rule for the signers of requests
-    /// (`docs/spec/rules.md` §10.4), and must not decide whether a block is valid.
+    /// Rejects an Idemix identity whose valid proof is for a different pseudonym. This is an intake rule for the
+    /// signers of requests (`docs/spec/rules.md` §10.4), and must not decide whether a block is valid.
     pub fn check_pseudonym(&self) -> Result<(), IdentityError> {
         match self {
             Self::X509(_) => Ok(()),

@@ -5,11 +5,11 @@ use std::fmt;
 use super::AnyIdentity;
 use super::generation_cache::GenerationCache;
 
-/// Identities in one generation, where nothing else is said.
+/// Default number of identities per generation.
 const GENERATION_MAX: usize = 2048;
 
-/// Longer ones are not cached. Most have about 1 KiB, but any text may precede the certificate, so anyone could fill
-/// the memory with variants of a member's identity: signatures are checked later.
+/// Longer identities are not cached. Most are about 1 KiB, but any text may precede the certificate and signatures are
+/// checked later, so anyone could otherwise fill memory with variants of a member's identity.
 const IDENTITY_BYTES_MAX: usize = 4 << 10;
 
 /// Recently used identities by their serialized bytes.
@@ -27,7 +27,7 @@ impl IdentityCache {
         self.0.get(serialized)
     }
 
-    /// Keeps a copy of the bytes, unless they are long.
+    /// Caches the identity under a copy of `serialized`, unless that is too long.
     pub fn insert(&self, serialized: &[u8], identity: impl Into<AnyIdentity>) {
         if serialized.len() <= IDENTITY_BYTES_MAX {
             self.0.insert(serialized, identity.into());

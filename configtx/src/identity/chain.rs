@@ -1,5 +1,5 @@
-//! Certificate chains up to a root, built and verified as by Go's standard library: every node must reach the same
-//! result as the reference (`docs/spec/rules.md` §10.1, §10.2).
+//! Builds and verifies certificate chains as Go's standard library does, because every node must reach the same result
+//! as Fabric (`docs/spec/rules.md` §10.1, §10.2).
 //!
 //! ```text
 //! leaf -> candidates with the issuer's name, roots first -> signed? -> valid at that moment? -> next link
@@ -13,34 +13,32 @@ use super::certificate::Certificate;
 use super::extensions::Usage;
 use super::policy_rules;
 
-/// Signatures checked in one search. Beyond it further candidates count as not having signed.
+/// Maximum number of signature checks per search. Further candidates are treated as non-issuers.
 const SIGNATURE_CHECKS_MAX: usize = 100;
 
 /// Leaf first, root last.
 pub(crate) type Chain = Vec<Arc<Certificate>>;
 
-/// Why there is no usable chain.
+/// An error from building a certificate chain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChainError {
     /// A critical extension of the certificate is not understood.
-    #[error("certificate {subject} has a critical extension nobody understands")]
+    #[error("certificate {subject} has an unsupported critical extension")]
     UnhandledCritical { subject: String },
-    /// The certificate itself is not valid at the moment asked about.
+    /// The certificate itself is not valid at the validation time.
     #[error("certificate {subject} has expired or is not yet valid")]
     OutsideValidity { subject: String },
     /// No chain reaches a root.
     #[error("certificate {subject} is signed by unknown authority {issuer}{}", hint(*.fault))]
     UnknownAuthority {
         subject: String,
-        /// The name it gives for its issuer.
+        /// The issuer named in the certificate.
         issuer: String,
-        /// What was wrong with the last candidate of that name, anywhere up the chain.
+        /// The reason for rejecting the last candidate issuer, at any level of the chain.
         fault: Option<LinkFault>,
     },
-    /// Chains exist, but in none the certificate policies are as an authority insists.
-    #[error(
-        "certificate {subject} or its chain does not have the certificate policies that its authorities insist on"
-    )]
+    /// Chains exist, but none has the certificate policies that a CA requires.
+    #[error("certificate {subject} or its chain does not have the certificate policies that its CAs require")]
     Policies { subject: String },
     /// Chains exist, but none allows the usage.
     #[error("certificate {subject} or its chain does not allow the needed extended key usage")]
@@ -48,32 +46,31 @@ pub enum ChainError {
     /// More than one chain exists, so its issuer is ambiguous.
     #[error("certificate {subject} has {chains} chains, exactly one is needed")]
     Ambiguous { subject: String, chains: usize },
-    /// An authority has name constraints, and the leaf states a host as common name instead of as an
-    /// alternative name.
-    #[error("certificate {subject} has a host as common name under an authority with name constraints")]
+    /// A CA has name constraints, and the leaf has a host name as its common name instead of as an alternative name.
+    #[error("certificate {subject} has a host name as its common name, but its CA has name constraints")]
     NameConstraintsWithoutNames { subject: String },
 }
 
-/// Why a certificate of the right name is not the issuer.
+/// The reason that a certificate with a matching name is not the issuer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFault {
-    /// It may not issue, or its key did not make the signature.
+    /// The candidate may not issue certificates, or its key did not produce the signature.
     #[error("did not issue it")]
     NotSigned,
     /// A critical extension is not understood.
-    #[error("has a critical extension nobody understands")]
+    #[error("has an unsupported critical extension")]
     UnhandledCritical,
-    /// Not valid at the moment asked about.
+    /// Not valid at the validation time.
     #[error("has expired or is not yet valid")]
     OutsideValidity,
     /// Its name constraints exclude a name below it.
     #[error("does not permit a name below it")]
     Name,
     /// Its path length is exceeded.
-    #[error("allows fewer authorities below it")]
+    #[error("has a path length limit that the chain exceeds")]
     PathLength,
-    /// The search was cut off.
-    #[error("was not looked at: too many candidates")]
+    /// The search reached its limit.
+    #[error("was not checked: too many candidates")]
     Search,
 }
 
@@ -83,8 +80,7 @@ fn hint(fault: Option<LinkFault>) -> String {
         .unwrap_or_default()
 }
 
-/// A moment against the whole seconds of certificates: the second it lies in, and the first one that has not
-/// begun before it.
+/// A time rounded down and up to whole seconds, for comparison with certificate validity periods.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ValidationTime {
     started: i64,
@@ -163,8 +159,8 @@ impl Pool {
         &self.intermediates
     }
 
-    /// The only chain of `leaf`, verified one second after the begin of its validity: so its own dates do not matter,
-    /// but its authorities must be valid at that moment.
+    /// Returns the only chain of `leaf`, verified one second after the start of its validity period. The leaf's own
+    /// dates therefore do not matter, but its CAs must be valid at that time.
     pub(crate) fn unique_chain(&self, leaf: &Arc<Certificate>) -> Result<Chain, ChainError> {
         let at = ValidationTime::seconds(leaf.validity().0.saturating_add(1));
         let mut chains = self.chains(leaf, at, &[Usage::ServerAuth])?;
@@ -181,7 +177,7 @@ impl Pool {
         Ok(chain)
     }
 
-    /// All chains of `leaf` that hold at `at` and allow at least one of `usages`; never empty.
+    /// Returns all chains of `leaf` that are valid at `at` and allow at least one of `usages`. Never empty.
     pub(crate) fn chains(
         &self,
         leaf: &Arc<Certificate>,
@@ -247,7 +243,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Finds every way up from the last certificate of `chain`. Each step checks a signature, so
+    /// Finds every path to a root from the last certificate of `chain`. Each step checks a signature, so
     /// [`SIGNATURE_CHECKS_MAX`] also bounds the depth.
     fn extend(&mut self, chain: &Chain) {
         let pool = self.pool;
@@ -263,7 +259,7 @@ impl Search<'_> {
         }
     }
 
-    /// The chain with `candidate` on top, when it is the issuer of the last certificate.
+    /// Returns the chain extended by `candidate`, if that issued the last certificate.
     fn try_issuer(&mut self, chain: &Chain, candidate: &Arc<Certificate>) -> Option<Chain> {
         let child = chain.last()?;
         if child.raw_issuer() != candidate.raw_subject() || is_in_chain(candidate, chain) {
@@ -294,7 +290,7 @@ fn is_in_chain(candidate: &Certificate, chain: &Chain) -> bool {
     })
 }
 
-/// What is wrong with a certificate regardless of its place.
+/// Checks a certificate independently of its position in a chain.
 fn self_fault(certificate: &Certificate, at: ValidationTime) -> Option<LinkFault> {
     let (not_before, not_after) = certificate.validity();
     if certificate.extensions().has_unhandled_critical {
@@ -306,7 +302,7 @@ fn self_fault(certificate: &Certificate, at: ValidationTime) -> Option<LinkFault
     }
 }
 
-/// What is wrong with a certificate as the issuer of the last one in `chain`.
+/// Checks a certificate as the issuer of the last certificate in `chain`.
 fn issuer_fault(issuer: &Certificate, chain: &Chain) -> Option<LinkFault> {
     let extensions = issuer.extensions();
     if let Some(constraints) = &extensions.name_constraints {
@@ -327,7 +323,7 @@ fn issuer_fault(issuer: &Certificate, chain: &Chain) -> Option<LinkFault> {
         .then_some(LinkFault::PathLength)
 }
 
-/// True when every certificate with an extendedKeyUsage extension names `usage`, authorities included.
+/// Returns true if every certificate with an extendedKeyUsage extension, including CAs, allows `usage`.
 fn allows(chain: &Chain, usage: Usage) -> bool {
     chain.iter().all(|link| {
         link.extensions()
@@ -336,8 +332,8 @@ fn allows(chain: &Chain, usage: Usage) -> bool {
     })
 }
 
-/// True when an authority has name constraints and the leaf, without alternative names, has a common name
-/// that looks like a host.
+/// Returns true if a CA has name constraints and the leaf has no alternative names and a common name that looks like a
+/// host name.
 fn is_unconstrained_host(chain: &Chain) -> bool {
     let Some((leaf, authorities)) = chain.split_first() else {
         return false;
@@ -365,7 +361,7 @@ mod tests {
     use super::looks_like_host;
 
     #[test]
-    fn hosts_are_told_from_names_of_people() {
+    fn host_names_are_distinguished_from_personal_names() {
         for host in [
             "peer0.org1.example.com",
             "*.example.com",

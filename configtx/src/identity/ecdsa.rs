@@ -1,8 +1,8 @@
-//! ECDSA signatures as numbers: strict reading, the low-S rule, rewriting.
+//! ECDSA signatures as number pairs: strict parsing, the low-S rule and normalization.
 //!
-//! Of a signature `SEQUENCE { INTEGER r, INTEGER s }` the reference ignores bytes after the SEQUENCE and
-//! elements after `s`; the part it does read is strict DER (`docs/spec/rules.md` §10.3). The library that
-//! verifies is stricter, so it is always handed the pair written anew.
+//! In a signature `SEQUENCE { INTEGER r, INTEGER s }`, Fabric ignores bytes after the SEQUENCE and elements after `s`,
+//! and parses the rest as strict DER (`docs/spec/rules.md` §10.3). Our verification library is stricter, so the pair is
+//! always re-encoded for it.
 
 use super::der::{self, Reader};
 
@@ -93,8 +93,7 @@ pub(crate) struct Pair<'a> {
 }
 
 impl<'a> Pair<'a> {
-    /// Reads a signature, ignoring what follows `s` and what follows the SEQUENCE. Zero and negative numbers
-    /// are refused.
+    /// Parses a signature, ignoring data after `s` and after the SEQUENCE. Rejects zero and negative numbers.
     pub(crate) fn read(signature: &'a [u8]) -> Option<Self> {
         let mut numbers = Reader::new(signature).sequence()?;
         let (r, s) = (numbers.magnitude()?, numbers.magnitude()?);

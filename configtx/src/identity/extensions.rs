@@ -1,4 +1,4 @@
-//! The extensions of a certificate that matter here.
+//! The certificate extensions that affect validation.
 
 use std::collections::HashSet;
 
@@ -16,7 +16,7 @@ pub(crate) struct Extensions {
     pub(crate) forbids_issuing: bool,
     pub(crate) extended_usage: Option<ExtendedUsage>,
     pub(crate) subject_key_id: Option<Box<[u8]>>,
-    /// The extension's value as it stands, and the names in it.
+    /// The extension's raw value and the names in it.
     pub(crate) subject_names: Option<(Box<[u8]>, SubjectNames)>,
     pub(crate) name_constraints: Option<NameConstraints>,
     pub(crate) policy_rules: PolicyRules,
@@ -27,7 +27,7 @@ pub(crate) struct Extensions {
 /// Key usages that are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
-    /// TLS server; also what identities are held to (`docs/spec/rules.md` §10.2).
+    /// TLS server. Also required of identities (`docs/spec/rules.md` §10.2).
     ServerAuth,
     ClientAuth,
 }
@@ -67,7 +67,7 @@ impl ExtendedUsage {
 }
 
 impl Extensions {
-    /// Refuses a duplicate, and one that is understood here but does not read.
+    /// Rejects duplicate extensions, and recognized extensions that are malformed.
     pub(crate) fn read(extensions: &[X509Extension<'_>]) -> Result<Self, CertificateError> {
         let mut seen = HashSet::new();
         let mut read = Self::default();

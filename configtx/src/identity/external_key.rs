@@ -1,21 +1,22 @@
-//! Private keys that another device holds, such as an HSM.
+//! Private keys stored in an external device, such as an HSM.
 
 use std::fmt::Debug;
 
-/// A private key outside of this process. Signing with it takes time, and can fail for a while.
+/// A private key outside this process. Signing is slow and can fail temporarily.
 pub trait ExternalKey: Debug + Send + Sync {
-    /// One signature for each message, as [`Signer::sign`](super::Signer::sign) makes them. Returns within a bounded time,
-    /// and at once while there is a [`fault`](Self::fault).
+    /// Signs each message, as [`Signer::sign`](super::Signer::sign) does. Returns within a bounded time, and
+    /// immediately while there is a [`fault`](Self::fault).
     fn sign_all(&self, messages: &[&[u8]]) -> Result<Vec<Vec<u8>>, SignError>;
 
-    /// Why it does not sign at the moment. Never waits for the device. The fault ends by itself when the device is back.
+    /// Returns the error that currently prevents signing. Never waits for the device. The fault clears automatically
+    /// when the device recovers.
     fn fault(&self) -> Option<SignError>;
 
     /// Blocks while there is a fault.
     fn wait_until_available(&self);
 }
 
-/// Why an [`ExternalKey`] has not signed. A later try may succeed.
+/// An error from signing with an [`ExternalKey`]. A retry may succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the HSM does not sign: {reason}")]
 pub struct SignError {

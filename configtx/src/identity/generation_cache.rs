@@ -1,7 +1,7 @@
 //! A bounded cache of recently used values.
 //!
-//! It has two generations: used entries move to the young one. When that is full, it becomes the old one, and the
-//! former old one is dropped. So recent entries stay, without the cost of keeping an order.
+//! Used entries move to the young generation. When it is full, it replaces the old generation, which is dropped. This
+//! retains recent entries without the cost of tracking their order.
 
 use std::collections::HashMap;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
@@ -30,7 +30,7 @@ impl<T: Clone> GenerationCache<T> {
         }
     }
 
-    /// None if it was not used recently.
+    /// Returns `None` if the entry was not used recently.
     pub(super) fn get(&self, key: &[u8]) -> Option<T> {
         let generations = self.read();
         if let Some(value) = generations.young.get(key) {
@@ -51,14 +51,14 @@ impl<T: Clone> GenerationCache<T> {
         generations.young.insert(key.into(), value);
     }
 
-    /// How many are young, and how many old.
+    /// Returns the sizes of the young and old generations.
     pub(super) fn len(&self) -> (usize, usize) {
         let generations = self.read();
         (generations.young.len(), generations.old.len())
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Generations<T>> {
-        // The maps are whole between any two statements, so a panic elsewhere does not spoil them.
+        // The maps are consistent between any two statements, so a poisoned lock is harmless.
         self.generations.read().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! One X.509 certificate: read, compared, checked against its issuer, rewritten with low `s`.
+//! X.509 certificates: parsing, comparison, issuer checks and low-S normalization.
 
 mod parts;
 
@@ -21,30 +21,30 @@ use super::pem;
 use super::signature_algorithm::SignatureAlgorithm;
 use parts::Parts;
 
-/// Why bytes are no certificate.
+/// An error from parsing a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
     /// There is no PEM block.
     #[error("no PEM block")]
     NotPem,
-    /// A certificate, but as bytes.
+    /// The certificate is in DER instead of PEM.
     #[error("in DER form, not PEM; convert it: openssl x509 -inform DER -in OLD -out NEW")]
     Der,
     /// Not a certificate in strict DER, or bytes follow it.
     #[error("not an X.509 certificate in DER")]
     Malformed,
-    /// The two places that name the signature algorithm differ.
+    /// The two signature algorithm fields differ.
     #[error("inner and outer signature algorithm differ")]
     AlgorithmMismatch,
     /// A name holds a string of an unknown type or with illegal characters.
-    #[error("a name in it does not read")]
+    #[error("the certificate contains a malformed name")]
     Name,
     #[error("extension {oid} occurs twice")]
     DuplicateExtension { oid: String },
-    /// An extension that matters does not read.
-    #[error("extension {oid} does not read")]
+    /// A recognized extension is malformed.
+    #[error("extension {oid} is malformed")]
     MalformedExtension { oid: String },
-    /// The public key is of no known kind, or is not a valid key.
+    /// The public key is invalid or of an unknown type.
     #[error("public key is unknown or invalid")]
     PublicKey,
 }
@@ -69,7 +69,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Reads the first PEM block; its label is not looked at.
+    /// Parses the first PEM block, ignoring its label.
     pub fn from_pem(text: &[u8]) -> Result<Self, CertificateError> {
         let not_pem = || match Self::from_der(text) {
             Ok(_) => CertificateError::Der,
@@ -78,8 +78,8 @@ impl Certificate {
         Self::from_der(&pem::first_block(text).ok_or_else(not_pem)?)
     }
 
-    /// The text of a certificate's file: PEM as it is, DER rewritten. None: it is no such file, as notes beside a
-    /// certificate are.
+    /// Returns the content of a certificate file as PEM, converting DER if necessary. Returns `None` for other files,
+    /// such as notes stored next to a certificate.
     pub fn text_of(file: &[u8]) -> Option<String> {
         match pem::first_block(file) {
             Some(_) => Some(String::from_utf8_lossy(file).into_owned()),
@@ -87,7 +87,7 @@ impl Certificate {
         }
     }
 
-    /// Reads DER with nothing behind it.
+    /// Parses DER without trailing bytes.
     pub fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
         let der = Bytes::copy_from_slice(der);
         let parts = Parts::split(&der).ok_or(CertificateError::Malformed)?;
@@ -100,7 +100,7 @@ impl Certificate {
         if parsed.version.0 > 2 {
             return Err(CertificateError::Malformed);
         }
-        // Every name must read, though nothing in the issuer's is looked at.
+        // Every name must be well formed, although the issuer's attributes are not used.
         texts(&parsed.issuer, &OID_X509_COMMON_NAME)?;
         let place = |part: &[u8]| place_of(&der, part).ok_or(CertificateError::Malformed);
         Ok(Self {
@@ -138,24 +138,24 @@ impl Certificate {
         &self.public_key
     }
 
-    /// Whether its own key or that of its issuer is of type Ed25519. BFT takes no such consenter
-    /// (`docs/spec/rules.md` §10.3).
+    /// Whether its own key or its issuer's key is Ed25519. BFT does not accept such a consenter (`docs/spec/rules.md`
+    /// §10.3).
     pub fn uses_ed25519(&self) -> bool {
         self.public_key.algorithm() == KeyAlgorithm::Ed25519
             || self.signature_algorithm == SignatureAlgorithm::Ed25519
     }
 
-    /// The subject for people to read.
+    /// The subject in human-readable form.
     pub fn subject(&self) -> &str {
         &self.subject_text
     }
 
-    /// The issuer for people to read.
+    /// The issuer in human-readable form.
     pub fn issuer(&self) -> &str {
         &self.issuer_text
     }
 
-    /// The subject's (last) common name, or an empty text.
+    /// The subject's last common name, or an empty string.
     pub fn common_name(&self) -> &str {
         &self.common_name
     }
@@ -165,17 +165,17 @@ impl Certificate {
         &self.organizational_units
     }
 
-    /// First moment of validity.
+    /// Start of the validity period.
     pub fn valid_from(&self) -> SystemTime {
         system_time(self.not_before)
     }
 
-    /// Last moment of validity.
+    /// End of the validity period, inclusive.
     pub fn expires_at(&self) -> SystemTime {
         system_time(self.not_after)
     }
 
-    /// True when basicConstraints says so.
+    /// Returns true if basicConstraints marks the certificate as a CA.
     pub fn is_authority(&self) -> bool {
         self.extensions
             .basic_constraints
@@ -183,7 +183,7 @@ impl Certificate {
             .is_some_and(|found| found.ca)
     }
 
-    /// The subject key identifier, where there is one.
+    /// The subject key identifier, if present.
     pub fn subject_key_id(&self) -> Option<&[u8]> {
         self.extensions.subject_key_id.as_deref()
     }
@@ -206,7 +206,7 @@ impl Certificate {
         &self.der[self.issuer.clone()]
     }
 
-    /// The value of the alternative names' extension.
+    /// The raw value of the subjectAltName extension.
     pub(crate) fn raw_subject_names(&self) -> Option<&[u8]> {
         self.extensions.subject_names.as_ref().map(|(raw, _)| &**raw)
     }
@@ -224,7 +224,8 @@ impl Certificate {
         self.signature_algorithm
     }
 
-    /// True when `issuer` may issue and its key made the signature. Names and validity are not looked at.
+    /// Returns true if `issuer` may issue certificates and its key produced the signature. Does not check names or
+    /// validity periods.
     pub(crate) fn is_signed_by(&self, issuer: &Self) -> bool {
         issuer.may_issue() && issuer.has_signed(self.signature_algorithm, self.raw_tbs(), &self.signature)
     }
@@ -234,8 +235,8 @@ impl Certificate {
         algorithm.verify(&self.public_key, message, signature)
     }
 
-    /// Whether it may vouch for others. A version 3 certificate needs CA = true, any certificate loses the right by
-    /// CA = false, and a keyUsage extension must name certSign.
+    /// Whether the certificate may issue others. A version 3 certificate needs CA = true, CA = false forbids issuing in
+    /// any version, and a keyUsage extension must include certSign.
     pub fn may_issue(&self) -> bool {
         let by_constraints = match &self.extensions.basic_constraints {
             Some(constraints) => constraints.ca,
@@ -249,8 +250,8 @@ impl Certificate {
         &self.der[self.tbs.clone()]
     }
 
-    /// The same certificate with `s` of its signature brought to the lower half, given the key that made it.
-    /// `None` when nothing has to change.
+    /// Returns the certificate with its signature normalized to low S, given the issuer's key. Returns `None` if no
+    /// change is needed.
     pub(crate) fn with_low_s(&self, issuer: &PublicKey) -> Option<Self> {
         let lowered = Pair::read(&self.signature)?.to_low_s_der(issuer.curve()?)?;
         if *lowered == *self.signature {
@@ -277,7 +278,7 @@ impl fmt::Debug for Certificate {
     }
 }
 
-/// Where `part`, a slice of `whole`, lies in it.
+/// Returns the range of the subslice `part` within `whole`.
 fn place_of(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
     let start = part.as_ptr().addr().checked_sub(whole.as_ptr().addr())?;
     let end = start.checked_add(part.len()).filter(|end| *end <= whole.len())?;
@@ -309,7 +310,7 @@ fn without_leading_zeros(number: &[u8]) -> &[u8] {
     &number[start..]
 }
 
-/// Only version 3 has extensions; in older certificates they are not looked at.
+/// Only version 3 has extensions. They are ignored in older certificates.
 fn extensions(parsed: &X509Certificate<'_>) -> Result<Extensions, CertificateError> {
     let has_extensions = parsed.version.0 == 2;
     if has_extensions {
@@ -326,11 +327,11 @@ fn system_time(unix_seconds: i64) -> SystemTime {
     } else {
         SystemTime::UNIX_EPOCH.checked_add(distance)
     };
-    // X.509 years have four digits, which every supported system can tell.
+    // X.509 years have four digits, which every supported system can represent.
     moved.unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
-/// All values of one attribute. Every other attribute must read as well.
+/// Returns all values of one attribute. All other attributes must also be well formed.
 fn texts(
     name: &X509Name<'_>,
     wanted: &x509_parser::asn1_rs::Oid<'_>,
@@ -366,7 +367,7 @@ fn text(value: &Any<'_>) -> Option<String> {
     }
 }
 
-/// `PrintableString` plus `*` and `&`, which old authorities use.
+/// `PrintableString` plus `*` and `&`, which old CAs use.
 fn is_printable(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(&byte)
 }

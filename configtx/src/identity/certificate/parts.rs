@@ -1,10 +1,10 @@
-//! A certificate taken apart without looking inside what is signed.
+//! Splits a certificate without parsing its signed part.
 
 use crate::identity::der::{self, Reader};
 
-/// The three parts of a certificate: what is signed, the algorithm (both whole elements), the signature.
+/// The three parts of a certificate: the signed part and the algorithm, both as whole elements, and the signature.
 ///
-/// Read as strictly as the reference does, which lets pass elements behind the signature.
+/// Parsed exactly as strictly as in Fabric, which allows elements after the signature.
 pub(super) struct Parts<'a> {
     pub(super) tbs: &'a [u8],
     pub(super) algorithm: &'a [u8],
@@ -25,7 +25,7 @@ impl<'a> Parts<'a> {
         })
     }
 
-    /// The algorithm as the signed part names it, behind the version and the serial number.
+    /// The algorithm in the signed part, after the version and the serial number.
     pub(super) fn inner_algorithm(&self) -> Option<&'a [u8]> {
         /// `version [0]`, explicitly tagged.
         const VERSION: u8 = 0xa0;

@@ -8,7 +8,7 @@ fn root() -> Issuer {
 }
 
 #[test]
-fn the_fields_that_decide_are_read() {
+fn relevant_fields_are_parsed() {
     let spec = Spec {
         units: vec!["client", "sales"],
         serial: 9,
@@ -30,7 +30,7 @@ fn the_fields_that_decide_are_read() {
 }
 
 #[test]
-fn an_ed25519_key_is_seen_in_the_certificate_and_in_the_signature_on_it() {
+fn ed25519_is_detected_in_key_and_signature() {
     let ed25519_root = Issuer::root(&Spec::authority("root"), ed25519());
     for (issuer, key, expected) in [
         (root(), p256(), false),
@@ -61,7 +61,7 @@ fn pem_and_der_are_the_same_certificate() {
 }
 
 #[test]
-fn a_serial_number_is_written_in_decimal_whatever_its_length() {
+fn serial_of_any_length_is_formatted_in_decimal() {
     let long = [0xa1, 0x4b, 0xf8, 0x9b, 0xd5, 0xd7, 0xc1, 0x6a, 0x00, 0xff];
     for (serial, expected) in [
         (&[][..], "0"),
@@ -75,7 +75,7 @@ fn a_serial_number_is_written_in_decimal_whatever_its_length() {
 }
 
 #[test]
-fn bytes_behind_a_certificate_are_refused() {
+fn trailing_bytes_are_rejected() {
     let mut der = root().der;
     der.push(0);
     assert_eq!(
@@ -85,7 +85,7 @@ fn bytes_behind_a_certificate_are_refused() {
 }
 
 #[test]
-fn the_unsigned_part_is_read_as_loosely_as_in_the_reference_and_no_looser() {
+fn unsigned_part_is_parsed_as_in_fabric() {
     let root = root();
     let parts = Parts::split(&root.der).unwrap();
     let with = |signature: &[u8], behind: &[u8]| {
@@ -182,12 +182,12 @@ fn text_types_of_names() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_a_certificate_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = Certificate::from_der(&bytes);
     }
 
     #[test]
-    fn a_changed_byte_never_panics_and_never_keeps_the_signature_good(
+    fn changed_byte_invalidates_signature_without_panic(
         place in any::<proptest::sample::Index>(),
         flip in 1..=255_u8,
     ) {

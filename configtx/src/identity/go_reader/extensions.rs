@@ -1,4 +1,4 @@
-//! The extensions that Go looks into, and when it refuses them.
+//! The extensions that Go parses, and the conditions under which it rejects them.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::{GoFault, bits, flag, identifier, uri};
 use crate::identity::der::{INTEGER, OCTET_STRING, Reader};
 
-/// Kinds of names, where names are listed.
+/// Tags of the name types in name lists.
 const EMAIL: u8 = 0x81;
 const DNS: u8 = 0x82;
 const URI: u8 = 0x86;
@@ -89,7 +89,7 @@ const KNOWN: [KnownExtension; 13] = [
     ),
 ];
 
-/// Checks the extension with this identifier; one that Go does not look into is fine.
+/// Checks the extension with this identifier. Extensions that Go does not parse are accepted.
 pub(super) fn check(id: &[u8], is_critical: bool, value: &[u8]) -> Result<(), GoFault> {
     let Some(known) = KNOWN.iter().find(|known| known.id == id) else {
         return Ok(());
@@ -153,7 +153,7 @@ fn subtree(list: &mut Reader<'_>) -> Option<()> {
 
 fn list_points(mut value: Reader<'_>) -> Option<()> {
     const NAME: u8 = 0xa0;
-    /// The other kind, relative to the issuer, is not read.
+    /// The other form, a name relative to the issuer, is not supported.
     const FULL_NAME: u8 = 0xa0;
     each(value.sequence()?, |list| {
         let mut point = list.sequence()?;
