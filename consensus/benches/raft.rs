@@ -1,11 +1,8 @@
-//! What a raft channel of one member costs an envelope, beside a solo channel over the same support. The raft log is
-//! on the disk; blocks are made and hashed, and kept nowhere.
+//! Measures the per-envelope cost of a single-member Raft channel and of a solo channel with the same support. The Raft
+//! log is on disk; blocks are created and hashed, but not stored.
 //!
 //! `cargo bench -p consensus --bench raft`, or `-- 5` for five times as many envelopes.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "a benchmark is the one place here that reads a clock"
-)]
+#![expect(clippy::disallowed_methods, reason = "benchmarks must read the clock")]
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +18,7 @@ mod support;
 
 const ENVELOPES: usize = 300_000;
 
-/// One caller that gathers [`CALL_LEN`] submissions a call and waits for all tickets at the end.
+/// Submits [`CALL_LEN`] envelopes per call from one caller, then waits for all tickets.
 async fn run(what: &str, consenter: &dyn Consenter, envelopes: usize) {
     let chain = consenter
         .handle_chain(Arc::new(Tip::new(true)), ConsenterMetadata::default())

@@ -1,10 +1,7 @@
-//! What a solo chain costs an envelope, without filters, signatures and disk.
+//! Measures the per-envelope cost of a solo chain, excluding filters, signatures and disk I/O.
 //!
 //! `cargo bench -p consensus`, or `cargo bench -p consensus -- 5` for five times as many envelopes.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "a benchmark is the one place here that reads a clock"
-)]
+#![expect(clippy::disallowed_methods, reason = "benchmarks must read the clock")]
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -56,7 +53,7 @@ fn core(envelopes: usize) {
     report("core", envelopes, started);
 }
 
-/// One caller that gathers `call_len` submissions a call, and waits for the tickets or drops them.
+/// Submits `call_len` envelopes per call from one caller, and either awaits or drops the tickets.
 async fn chain(what: &str, envelopes: usize, call_len: usize, wait: bool) {
     let (submission, support) = (submission(0), Arc::new(Tip::new(false)));
     let chain = SoloConsenter

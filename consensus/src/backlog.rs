@@ -1,4 +1,4 @@
-//! What clients of this node submit: from the mailbox to the chain's core, and until its outcome is known.
+//! Tracks local submissions from the mailbox to the chain's core, until their outcome is known.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use crate::open_tickets::OpenTickets;
 use crate::stopwatch::Stopwatch;
 use crate::ticket::{TicketError, TicketId};
 
-/// Most offers taken from the mailbox at once.
+/// Maximum number of offers received from the mailbox in one batch.
 const OFFERS_TAKEN_MAX: usize = 64;
 
-/// Most submissions passed to a core before other events and tasks run. It matters after a config change, when each submission
-/// is validated again.
+/// Maximum number of submissions passed to a core before yielding to other events and tasks. This matters after a
+/// config change, when each submission is revalidated.
 pub(crate) const SUBMITTED_AT_ONCE_MAX: usize = 256;
 
 /// Submissions in order of arrival.
@@ -25,11 +25,11 @@ pub(crate) struct Backlog {
     offers: Vec<Offer>,
     /// The rest of the current offer.
     submissions: std::vec::IntoIter<Submission>,
-    /// When that was put into the mailbox.
+    /// Time at which the current offer entered the mailbox.
     offered_at: Option<Instant>,
-    /// The ticket of the next of them.
+    /// Ticket of the next submission.
     next: u64,
-    /// The last ticket that the core was given.
+    /// The last ticket passed to the core.
     given: TicketId,
     pub(crate) open: OpenTickets,
 }
@@ -47,13 +47,13 @@ impl Backlog {
         }
     }
 
-    /// Does not look into the mailbox.
+    /// Ignores offers that are still in the mailbox.
     pub(crate) fn is_empty(&self) -> bool {
         self.offers.is_empty() && self.submissions.len() == 0
     }
 
-    /// Takes the offers in the mailbox, at least one; none only if that is closed and empty. Call it only while the
-    /// backlog is empty. Nothing is lost when the future is dropped.
+    /// Receives at least one offer, unless the mailbox is closed and empty. Call only while the backlog is empty.
+    /// Cancel safe.
     pub(crate) async fn fill(&mut self) {
         self.mailbox.recv_many(&mut self.offers, OFFERS_TAKEN_MAX).await;
         self.offers.reverse();
@@ -69,7 +69,7 @@ impl Backlog {
         Some((ticket, submission))
     }
 
-    /// Opens the tickets of each offer with its first one.
+    /// Returns the next submission, opening all tickets of an offer when its first submission is reached.
     fn take_next(&mut self) -> Option<(TicketId, Submission)> {
         loop {
             if let Some(submission) = self.submissions.next() {
@@ -88,12 +88,12 @@ impl Backlog {
         }
     }
 
-    /// Closes the mailbox. What is in it can still be taken.
+    /// Closes the mailbox. Queued offers can still be received.
     pub(crate) fn close(&mut self) {
         self.mailbox.close();
     }
 
-    /// Closes the mailbox, and returns everything that the core was not given, with open tickets.
+    /// Closes the mailbox and returns all submissions not yet passed to the core. Their tickets stay open.
     pub(crate) fn take_rest(&mut self) -> Vec<Submission> {
         self.mailbox.close();
         let waiting: Vec<_> = std::iter::from_fn(|| self.mailbox.try_recv()).collect();
@@ -103,8 +103,8 @@ impl Backlog {
             .collect()
     }
 
-    /// Ends all tickets that are still open. What the core was given may be in a block, and `reason` says why that is not known;
-    /// the rest is in none.
+    /// Resolves all open tickets. Submissions passed to the core may be in a block, so their outcome is unknown for
+    /// `reason`; the others fail as halted.
     pub(crate) fn end(&mut self, reason: String) {
         self.open
             .resolve(self.given, &Err(TicketError::Unknown { reason }));
@@ -112,7 +112,7 @@ impl Backlog {
         self.refuse();
     }
 
-    /// Closes the mailbox, and refuses everything without open tickets, here and there.
+    /// Closes the mailbox and rejects all offers whose tickets are not open yet, in both the backlog and the mailbox.
     pub(crate) fn refuse(&mut self) {
         self.mailbox.close();
         let halted = Err(TicketError::Halted);

@@ -8,7 +8,7 @@ use tokio::time::{Sleep, sleep};
 
 use crate::ticket::TimerToken;
 
-/// The batch timer, if it runs.
+/// The batch timer, which is either armed or stopped.
 pub(crate) struct BatchTimer(Option<(TimerToken, Pin<Box<Sleep>>)>);
 
 impl BatchTimer {
@@ -20,13 +20,13 @@ impl BatchTimer {
         Self(Some((token, Box::pin(sleep(after)))))
     }
 
-    /// Ready when it fires; never while it is stopped.
+    /// Completes when the timer fires. Never completes while the timer is stopped.
     pub(crate) async fn fired(&mut self) -> TimerToken {
         match &mut self.0 {
             Some((token, sleep)) => {
                 sleep.await;
                 let token = *token;
-                self.0 = None; // else it would be ready for ever
+                self.0 = None; // an expired timer would fire repeatedly
                 token
             }
             None => std::future::pending().await,
@@ -34,7 +34,7 @@ impl BatchTimer {
     }
 }
 
-/// Ready when the chain is to halt, or was dropped.
+/// Completes when the chain is asked to halt or is dropped.
 pub(crate) async fn asked_to_halt(halt: &mut watch::Receiver<bool>) {
     let _ = halt.wait_for(|halt| *halt).await;
 }

@@ -1,4 +1,4 @@
-//! Rate limit for log lines about blocks: tools wait for each, and hundreds a second would flood the log.
+//! Rate limit for per-block log lines. Tools wait for these lines, but hundreds per second would flood the log.
 
 use std::time::Duration;
 

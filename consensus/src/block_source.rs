@@ -11,28 +11,28 @@ use crate::lifecycle::panicked;
 use crate::member::Member;
 use crate::support::{BlockReadError, ConsenterSupport, WriteError, find_block};
 
-/// Blocks of one channel from other orderers. They are verified, since orderers may be dishonest.
+/// Fetches a channel's blocks from other orderers. Blocks are verified, since orderers may be Byzantine.
 pub trait BlockSource: Send + Sync {
-    /// The heights that other orderers report within the node's pull timeout. `consenters` are asked at their own
-    /// addresses, and all orderers also at those for clients.
+    /// Returns the heights that other orderers report within the pull timeout. Queries `consenters` at their cluster
+    /// addresses, and all orderers at their client endpoints.
     fn heights(&self, consenters: Vec<Member>) -> BoxFuture<'static, Heights>;
 
-    /// Hashes of the headers of all blocks 1 that other orderers show, each verified under the genesis block's config,
-    /// which is the one in force.
+    /// Returns the header hashes of block 1 as served by other orderers. Each block is verified against the genesis
+    /// config, which is the current config.
     fn first_blocks(&self) -> BoxFuture<'static, Vec<Hash>>;
 
-    /// Fetches the blocks the ledger lacks up to `through`, verifies each against the config in force before it, and
-    /// appends them as they were received; ready when `through` is durable and every config among them is in force.
-    /// At once if the ledger has it. Tries for ever; dropping the future stops it between two blocks.
+    /// Fetches missing blocks up to `through`, verifies each against the preceding config, and appends them unmodified.
+    /// Completes when `through` is durable and all fetched configs are applied, or immediately if the ledger has that
+    /// block. Retries indefinitely; dropping the future stops it between two blocks.
     ///
     /// # Errors
-    /// The ledger accepts no more blocks. Failures of other nodes are no errors.
+    /// Fails if the ledger accepts no more blocks. Failures of other nodes are not errors.
     fn catch_up(&self, through: BlockNumber) -> BoxFuture<'static, Result<(), WriteError>>;
 
-    /// Fetches and appends what other orderers have, up to the highest newest block that any of them proves by its
-    /// signatures. Ready when that is durable and in force, or once nobody has shown more within the pull timeout: a height
-    /// that is merely claimed is not waited for any longer. When `enough` is ready the search ends, and only blocks that were
-    /// appended by then are waited for. Like [`catch_up`](Self::catch_up) otherwise.
+    /// Fetches and appends blocks up to the highest validly signed block of any other orderer. Completes when that
+    /// block is durable and applied, or when no orderer has served a later block within the pull timeout, regardless of
+    /// claimed heights. When `enough` completes, the search stops and only blocks already appended are awaited.
+    /// Otherwise behaves like [`catch_up`](Self::catch_up).
     ///
     /// # Errors
     /// The ledger accepts no more blocks.
@@ -41,28 +41,28 @@ pub trait BlockSource: Send + Sync {
         enough: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), WriteError>>;
 
-    /// The newest config block of the other orderers, verified; none without a valid answer.
+    /// Returns the latest verified config block of the other orderers, or `None` if there is no valid response.
     fn newest_config(&self) -> BoxFuture<'static, Option<Block>>;
 
-    /// Compares the ledger with that of another consenter. None where the chains are one, or nothing is proved.
+    /// Compares the ledger with another consenter's ledger. Returns `None` if they match or no fork can be proven.
     fn find_fork(&self, other: Member) -> BoxFuture<'static, Option<Fork>>;
 }
 
-/// Proof that a channel has two histories: different blocks of one number, both with valid signatures.
+/// Proof of a fork: two different, validly signed blocks with the same number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fork {
     /// The first block that differs.
     pub number: BlockNumber,
-    /// Hash of its header here.
+    /// Header hash of the local block.
     pub own: Hash,
-    /// Hash of its header there.
+    /// Header hash of the remote block.
     pub other: Hash,
-    /// Where the other one was found: `host:port`.
+    /// `host:port` of the orderer that served the remote block.
     pub source: String,
 }
 
 impl Fork {
-    /// Why block `next` is not written, nor any after it.
+    /// Returns the error that prevents writing block `next` and all later blocks.
     pub fn stops(&self, next: BlockNumber) -> WriteError {
         let Self { number, source, .. } = self;
         let (own, other) = (hex::encode(self.own), hex::encode(self.other));
@@ -78,9 +78,11 @@ impl Fork {
 /// Heights that other orderers report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heights {
-    /// Over the addresses for clients: one for each orderer that answered. Which of the consenters it is, is not known.
+    /// One height for each orderer that responded at a client endpoint. These cannot be attributed to specific
+    /// consenters.
     pub endpoints: Vec<Height>,
-    /// Of the consenters that were asked, in that order: none where there was no answer, 0 where it has no such channel.
+    /// Heights of the queried consenters, in query order: `None` if there was no response, 0 if the consenter does not
+    /// have the channel.
     pub consenters: Vec<Option<Height>>,
 }
 
@@ -92,13 +94,13 @@ impl Heights {
     }
 }
 
-/// Why a core gives up pending envelopes at a gap in the fetched blocks. Submitting them again could order them twice.
+/// Reason for abandoning pending envelopes at a gap in the fetched blocks. Resubmitting them could order them twice.
 pub(crate) const MAYBE_PRUNED: &str = "they may be in a block that this node has pruned";
 
-/// Fetched blocks that are read at once.
+/// Maximum number of fetched blocks per read.
 const PULLED_AT_ONCE_MAX: u64 = 32;
 
-/// Reads some of the blocks that a source has appended, from `first` on, on a blocking thread. Returns the number of the next one too.
+/// Reads a batch of fetched blocks on a blocking thread, starting at `first`. Also returns the next block number.
 ///
 /// Blocks that are pruned and not archived are left out. The cores notice the gap by the next block's number: the newest block
 /// is never pruned.

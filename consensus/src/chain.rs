@@ -12,43 +12,43 @@ use crate::support::{Revalidate, RevalidateError};
 use crate::ticket::{Ticket, Tickets};
 use crate::transport::ClusterMessage;
 
-/// Orders the envelopes of a channel. Made by a [`Consenter`](crate::Consenter).
+/// Orders the envelopes of a channel. Created by a [`Consenter`](crate::Consenter).
 pub trait Chain: Send + Sync {
-    /// Offers envelopes, to be ordered as they stand in the list. Waits while the mailbox is full; dropping the
-    /// future before it is ready offers none of them.
+    /// Submits envelopes for ordering, in list order. Waits while the mailbox is full; if the future is dropped before
+    /// it completes, nothing is submitted.
     ///
-    /// Ready with `Ok` once all of them are in the chain's intake: a graceful stop still orders them. The
-    /// [`Tickets`] tell when each is durable; dropping them costs nothing and withdraws nothing.
+    /// Returns `Ok` once the chain has accepted all envelopes; a graceful stop still orders them. The [`Tickets`]
+    /// resolve as envelopes become durable. Dropping them is free and does not cancel the submissions.
     fn enqueue_all(&self, submissions: Vec<Submission>) -> BoxFuture<'_, Result<Tickets, EnqueueError>>;
 
-    /// [`enqueue_all`](Self::enqueue_all) of one. Streams should gather what is ready and use that instead: its
-    /// costs are per call.
+    /// Submits one envelope. Streams should batch envelopes and call [`enqueue_all`](Self::enqueue_all), whose cost is
+    /// per call.
     fn enqueue(&self, submission: Submission) -> BoxFuture<'_, Result<Ticket, EnqueueError>> {
         let tickets = self.enqueue_all(vec![submission]);
         Box::pin(async move { tickets.await.map(Tickets::into_first) })
     }
 
-    /// Why a client's envelope is refused although it is valid, with a text that clients know; none if it may be offered. To be
-    /// asked about each envelope as it came, a config update before it is applied: afterwards, one that was applied already
-    /// is not valid any more.
+    /// Returns the client-facing reason for rejecting an otherwise valid envelope, or `None` if it may be submitted.
+    /// Call this on each envelope as received, and for a config update before applying it, because an already applied
+    /// update fails validation.
     fn refusal(&self, _envelope: &Envelope) -> Option<&'static str> {
         None
     }
 
-    /// True while fresh blocks cannot be promised: before the start, after the end. Strict deliver streams end
-    /// on it.
+    /// True while new blocks cannot be guaranteed, such as before start and after shutdown. Strict deliver streams
+    /// close when it is set.
     fn errored(&self) -> watch::Receiver<bool>;
 
-    /// A message of another orderer, already authenticated as `from`. Never waits: a full inbox drops it, which
-    /// the sender's protocol repairs.
+    /// Handles a message from another orderer, already authenticated as `from`. Never blocks: if the inbox is full, the
+    /// message is dropped and the sender's protocol recovers.
     fn receive(&self, from: ConsenterId, message: ClusterMessage) -> Result<(), ReceiveError>;
 
-    /// [`receive`](Self::receive) for an envelope without a mark, which its sender has answered for and forgets: waits for
-    /// room instead of dropping it.
+    /// Like [`receive`](Self::receive), but waits for inbox capacity. Used for unmarked envelopes, which the sender has
+    /// already acknowledged and will not resend.
     ///
     /// # Errors
-    /// - [`ReceiveError::NoLeader`]: it is kept for the next leader, but the sender should bring no more.
-    /// - Any other: it is lost.
+    /// - [`ReceiveError::NoLeader`]: the envelope is kept for the next leader, but the sender should stop forwarding.
+    /// - Any other error: the envelope is lost.
     fn receive_when_room(
         &self,
         from: ConsenterId,
@@ -63,15 +63,14 @@ pub trait Chain: Send + Sync {
         0
     }
 
-    /// The state of the members, to check configs that change them.
+    /// Returns the member state, used to validate membership changes.
     fn members(&self) -> Members {
         Members::default()
     }
 
-    /// The state of the chain.
     fn status(&self) -> ChainStatus;
 
-    /// The queues of the chain.
+    /// Returns the chain's queue sizes.
     fn load(&self) -> ChainLoad {
         ChainLoad::default()
     }
@@ -85,30 +84,30 @@ pub trait Chain: Send + Sync {
     /// on a chain that was started or halted before.
     fn start(&self);
 
-    /// Stops accepting, orders what was accepted, and ends; ready when all of it is durable or the chain has failed.
-    /// May be called repeatedly, and on a chain that was never started.
+    /// Stops accepting envelopes, orders those already accepted, and shuts down. Completes when they are durable or the
+    /// chain has failed. Idempotent, and safe to call on a chain that was never started.
     ///
-    /// While the ledger waits for disk space this waits too: the caller bounds it.
+    /// Waits as long as the ledger waits for disk space, so the caller must apply a timeout.
     fn halt(&self) -> BoxFuture<'_, ()>;
 
-    /// Offers leadership to other members, for a node with little disk space. It stays the leader if no other takes
-    /// over. Without effect on other chains.
+    /// Tries to transfer leadership because this node is low on disk space. The node stays leader if no member takes
+    /// over. Has no effect on chains that are not leading.
     fn transfer_leadership(&self) {}
 
-    /// Ready when the chain has ended, with the reason or the failure. Then the node follows the channel, or
-    /// quarantines it.
+    /// Completes when the chain has stopped, with the reason or the failure. The node then follows or quarantines the
+    /// channel.
     fn ended(&self) -> BoxFuture<'static, Result<Ended, ChainFailure>>;
 }
 
-/// How a chain that did not break has ended.
+/// Reason why a chain stopped without failing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
     Halted,
-    /// This node is no consenter of the channel any more, or under another id than the chain has.
+    /// This node is no longer a consenter of the channel, or its consenter id has changed.
     NotMember,
-    /// The config in force has another consensus type than the chain's.
+    /// The current config has a different consensus type.
     OtherType,
-    /// The node has lost part of its log and must not take part under its present id.
+    /// The node has lost part of its log and must not participate under its current id.
     LostLog {
         reason: String,
     },
@@ -119,13 +118,14 @@ pub enum Ended {
 pub struct Submission {
     pub envelope: Envelope,
     pub kind: SubmissionKind,
-    /// The config sequence its checks ran against, noted before them. If the channel has moved on when its turn
-    /// comes, it is checked again.
+    /// The config sequence, read before the envelope was validated. If the config has changed by the time it is
+    /// ordered, the envelope is revalidated.
     pub config_seq: ConfigSeq,
 }
 
 impl Submission {
-    /// Checks the envelope against the config in force; returns it as it may be ordered now. `members` are those of the chain.
+    /// Validates the envelope against the current config and returns the envelope to order. `members` are the chain's
+    /// members.
     pub fn revalidate(self, rules: &dyn Revalidate, members: &Members) -> Result<Envelope, RevalidateError> {
         let Self { envelope, kind, .. } = self;
         match kind {
@@ -134,7 +134,7 @@ impl Submission {
         }
     }
 
-    /// An envelope that another orderer has checked. Its header tells how it is ordered.
+    /// Wraps an envelope that another orderer has validated. The header type determines the submission kind.
     pub(crate) fn forwarded(envelope: Envelope, config_seq: ConfigSeq) -> Self {
         let is_config = header_type(envelope.entry()) == Some(HeaderType::Config as i32);
         let kind = if is_config {
@@ -155,7 +155,7 @@ impl Submission {
 pub enum SubmissionKind {
     /// In a batch with others.
     Normal,
-    /// A CONFIG envelope made from a config update: alone in a block.
+    /// A CONFIG envelope created from a config update. Ordered in a block of its own.
     Config,
 }
 
@@ -170,10 +170,10 @@ pub enum EnqueueError {
     Halted,
     #[error("chain is stopped: {0}")]
     Failed(ChainFailure),
-    /// There was no leader within the time that a submission may wait for one.
+    /// No leader was elected before the submission's timeout.
     #[error("no Raft leader: {reason}")]
     NoLeader {
-        /// What is known about it.
+        /// Details for the client.
         reason: String,
     },
 }
@@ -189,7 +189,7 @@ pub enum ChainFailure {
     /// The consenter has violated an invariant: a bug.
     #[error("consensus is broken: {reason}")]
     Broken {
-        /// The invariant, with the numbers.
+        /// The violated invariant, with the actual values.
         reason: String,
     },
     /// A task of the chain panicked: a bug.
@@ -197,15 +197,13 @@ pub enum ChainFailure {
     Panic { task: &'static str, message: String },
 }
 
-/// The state of a chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainStatus {
-    /// Where it is in its life.
     pub phase: Phase,
-    /// Accepted submissions that were dropped since the start, because a later config made them invalid. Clients at
-    /// level `accepted` had SUCCESS for them (`docs/spec/behaviour.md` §1.5).
+    /// Number of accepted submissions dropped since the start because a later config invalidated them. Clients at level
+    /// `accepted` received SUCCESS for them (`docs/spec/behaviour.md` §1.5).
     pub dropped: u64,
-    /// The state of the cluster, as known to this member; none for types without one.
+    /// This member's view of the cluster; `None` for consensus types without a cluster.
     pub cluster: Option<ClusterStatus>,
 }
 
@@ -213,7 +211,7 @@ pub struct ChainStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterStatus {
     pub id: ConsenterId,
-    /// All members, in the order of the config in force.
+    /// All members, in the order of the current config.
     pub members: Vec<ConsenterId>,
     /// The number of members that are needed to order.
     pub quorum: usize,
@@ -228,14 +226,14 @@ pub struct ClusterStatus {
     pub trouble: Option<String>,
 }
 
-/// The phase of a chain; it only moves down this list.
+/// The phase of a chain. Phases advance only in declaration order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Phase {
     NotStarted,
     Running,
-    /// Ordering what was accepted, accepting nothing.
+    /// Ordering accepted envelopes and rejecting new ones.
     Halting,
-    /// Ended, everything taken in is durable.
+    /// Stopped; all accepted envelopes are durable.
     Halted,
     Failed(ChainFailure),
 }
@@ -245,7 +243,7 @@ impl Phase {
         matches!(self, Self::Halted | Self::Failed(_))
     }
 
-    /// Place in the order; both ends are last.
+    /// Position in the phase order. Both terminal phases rank last.
     pub(crate) fn rank(&self) -> u8 {
         match self {
             Self::NotStarted => 0,
@@ -256,16 +254,16 @@ impl Phase {
     }
 }
 
-/// Why a cluster message was not taken.
+/// Why a cluster message was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReceiveError {
     /// The consenter type has no other orderers.
-    #[error("a {consenter} chain takes no cluster messages")]
+    #[error("a {consenter} chain does not accept cluster messages")]
     NoCluster {
         /// The type's name.
         consenter: &'static str,
     },
-    /// Not started, or ended.
+    /// The chain has not started or has stopped.
     #[error("chain is stopped")]
     Stopped,
     /// Messages arrive faster than they are processed.
@@ -274,10 +272,10 @@ pub enum ReceiveError {
     /// There is no leader to order an envelope.
     #[error("no Raft leader: {reason}")]
     NoLeader {
-        /// What is known about it.
+        /// Details for the sender.
         reason: String,
     },
-    /// It is invalid, or not from `from`. Counted, and not passed to the consenter.
+    /// The message is invalid or was not sent by `from`. It is counted and discarded.
     #[error("bad message: {reason}")]
     Bad { reason: String },
 }

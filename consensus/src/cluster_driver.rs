@@ -35,7 +35,7 @@ pub(crate) trait ClusterDriver {
     /// Waits for the next event and passes it to the core.
     fn next_event(&mut self, ticks: &mut Interval) -> impl Future<Output = ()> + Send;
 
-    /// Whether the core takes another submission.
+    /// Whether the core accepts another submission.
     fn accepts(&self) -> bool;
 
     fn submit(&mut self, ticket: TicketId, submission: Submission);
@@ -49,7 +49,7 @@ pub(crate) trait ClusterDriver {
     /// Logs that `count` envelopes are saved, and `when` they will be ordered.
     fn log_saved(&self, count: usize, when: &str);
 
-    /// Closes the inbox. Returns whether the last messages need time to leave.
+    /// Closes the inbox. Returns whether to wait for the last messages to be sent.
     fn close_inbox(&self, exit: &DriverExit) -> bool;
 
     fn log_stopped(&self);
@@ -62,7 +62,7 @@ pub(crate) struct DriverIo<E> {
     pub(crate) backlog: Backlog,
     pub(crate) stopwatch: Stopwatch,
     pub(crate) timer: BatchTimer,
-    /// Open block writes.
+    /// In-flight block writes.
     pub(crate) writing: FuturesOrdered<BoxFuture<'static, E>>,
     pub(crate) log: ChannelLog,
     /// Number of the last log write, and of the last durable one.
@@ -136,7 +136,7 @@ impl<E> DriverIo<E> {
     }
 }
 
-/// Runs a chain to its end. All tickets are resolved then.
+/// Runs a chain until it stops. All tickets are resolved on return.
 pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
     let io = driver.io();
     tokio::select! {
@@ -178,8 +178,8 @@ fn submit_backlog(driver: &mut impl ClusterDriver) {
     }
 }
 
-/// Resolves all tickets, waits for open writes, since another task takes over the ledger, and saves pending envelopes unless the
-/// chain has failed.
+/// Resolves all tickets, waits for in-flight writes (another task takes over the ledger next), and saves pending
+/// envelopes unless the chain has failed.
 async fn shut_down(driver: &mut impl ClusterDriver, exit: &DriverExit) {
     let last = match exit {
         DriverExit::Ended(ended) => save_pending(driver, ended),

@@ -1,4 +1,4 @@
-//! The interface of consensus types: making chains, and checking their part of configs.
+//! The interface of consensus types: creating chains and validating consensus settings in configs.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -15,50 +15,50 @@ use crate::support::ConsenterSupport;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsenterMetadata(pub Bytes);
 
-/// One way to order a channel.
+/// An implementation of a consensus type.
 pub trait Consenter: Send + Sync {
-    /// Makes a chain, which is started afterwards, each time that this node begins to order the channel: when the node starts or
-    /// joins, and when a config makes it a consenter or brings this consensus type. There is one chain of a channel at a time.
-    /// `metadata` is what the channel's last block carries for the consenter.
+    /// Creates an unstarted chain. Called whenever this node begins to order the channel: at startup, on join, and when
+    /// a config makes the node a consenter or switches to this consensus type. A channel has at most one chain at a
+    /// time. `metadata` is the consenter metadata of the channel's last block.
     fn handle_chain(
         &self,
         support: Arc<dyn ConsenterSupport>,
         metadata: ConsenterMetadata,
     ) -> Result<Arc<dyn Chain>, HandleChainError>;
 
-    /// Says that blocks of other orderers are appended to the ledger of `channel` from now on, without a chain. What this
-    /// consenter keeps outside the ledger falls behind it by that, which is not to be taken for a loss. Only while no
-    /// chain of it runs; reads and writes the disk on the calling thread.
+    /// Notifies the consenter that blocks from other orderers will be appended to the ledger of `channel` without a
+    /// chain. State stored outside the ledger will fall behind, which must not be treated as data loss. Call only while
+    /// the channel has no running chain. Performs blocking I/O.
     ///
     /// # Errors
-    /// In words; nothing may be appended.
+    /// Returns an error message on failure. No blocks may be appended in that case.
     fn before_following(&self, _channel: &ChannelId) -> Result<(), String> {
         Ok(())
     }
 
-    /// The channels of which this consenter keeps something outside the ledger, apart from those that were
-    /// [retired](Self::retire_channel).
+    /// Returns the channels for which this consenter stores state outside the ledger, excluding
+    /// [retired](Self::retire_channel) channels.
     fn channels(&self) -> Vec<ChannelId> {
         Vec::new()
     }
 
-    /// Says that the channel will be removed from this node, which other nodes may keep: of what this consenter keeps
-    /// outside the ledger only what it owes to them stays, durably, for the case that the channel comes back. Only while
-    /// no chain of it runs, and before [`remove_channel`](Self::remove_channel); fine if there is nothing, and where the
-    /// channel is not removed in the end. Reads and writes the disk on the calling thread.
+    /// Prepares for removing the channel from this node while other nodes may keep it. Durably retains only the state
+    /// that other members rely on, in case the channel is rejoined. Call only while the channel has no running chain,
+    /// and before [`remove_channel`](Self::remove_channel). Safe if there is no state or the removal is abandoned.
+    /// Performs blocking I/O.
     ///
     /// # Errors
-    /// In words; it may be tried again.
+    /// Returns an error message on failure. Safe to retry.
     fn retire_channel(&self, _channel: &ChannelId, _chain: RemovedChain) -> Result<(), String> {
         Ok(())
     }
 
-    /// Takes away what this consenter keeps of a channel outside its ledger, durably, so that a channel of the same
-    /// name starts fresh; but not what it keeps of one that was [retired](Self::retire_channel). Only while no chain of
-    /// it runs; fine if there is nothing. Reads and writes the disk on the calling thread.
+    /// Durably deletes the channel's state outside the ledger, so that a channel with the same name starts fresh. State
+    /// retained for a [retired](Self::retire_channel) channel is kept. Call only while the channel has no running
+    /// chain. Succeeds if there is no state. Performs blocking I/O.
     ///
     /// # Errors
-    /// In words; it may be tried again.
+    /// Returns an error message on failure. Safe to retry.
     fn remove_channel(&self, _channel: &ChannelId) -> Result<(), String> {
         Ok(())
     }
@@ -68,40 +68,40 @@ pub trait Consenter: Send + Sync {
 pub struct RemovedChain {
     /// Hash of the genesis block's header.
     pub genesis: Hash,
-    /// Hash of block 1's header; none if there is none.
+    /// Hash of block 1's header, if that block exists.
     pub first: Option<Hash>,
-    /// The metadata of the consensus type in the config in force.
+    /// The consensus metadata of the current config.
     pub metadata: Bytes,
 }
 
 /// Why a consenter does not run a channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HandleChainError {
-    /// The last block was made by another consenter type.
+    /// The last block was created by another consensus type.
     #[error("the last block carries {bytes} bytes of metadata that a {consenter} chain does not write")]
     ForeignMetadata { consenter: &'static str, bytes: usize },
-    /// This node is no member of the channel.
+    /// This node is not a member of the channel.
     #[error("this node is not a consenter of the channel")]
     NotMember,
-    /// The node has lost part of its log and must not take part under its present id.
+    /// The node has lost part of its log and must not participate under its current id.
     #[error("{reason}")]
     LostLog {
-        /// What was found, and the command that repairs it.
+        /// The problem and the command that repairs it.
         reason: String,
     },
     #[error("{reason}")]
     Unusable { reason: String },
 }
 
-/// Checks the consenter's part of a config that is proposed, or that a node joins with; never of a committed one. Apart
-/// from [`Consenter`], since configs of a type may be checked before nodes can run it.
+/// Validates the consensus settings of a proposed config or a join block, never of a committed config. Separate from
+/// [`Consenter`] because configs of a type may be validated before nodes can run that type.
 pub trait MetadataValidator: Send + Sync {
-    /// Checks `change.new` as it stands, and against `change.old`. The validator is that of the type in the old
-    /// config, if there is one. A refusal is a bad request.
+    /// Validates `change.new` on its own and against `change.old`. If there is an old config, its consensus type
+    /// selects the validator. Errors are reported as "bad request".
     fn validate(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError>;
 
-    /// Checks what the type in `change.new` asks of that config just before it is ordered, after everything else was found
-    /// good. A refusal is "service unavailable".
+    /// Checks the requirements of the consensus type in `change.new` just before ordering, after all other checks have
+    /// passed. Errors are reported as "service unavailable".
     fn validate_for_ordering(&self, _change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         Ok(())
     }
@@ -116,40 +116,37 @@ pub trait MetadataValidator: Send + Sync {
 /// A config to be checked, and the state of the channel.
 #[derive(Clone, Copy, Debug)]
 pub struct ConfigChange<'a> {
-    /// The config in force; none for a genesis or join block.
+    /// The current config; `None` for a genesis or join block.
     pub old: Option<&'a Bundle>,
-    /// The config to be judged.
+    /// The config to validate.
     pub new: &'a Bundle,
-    /// What the chain knows of its members.
+    /// The chain's view of its members.
     pub members: &'a Members,
-    /// For the dates of certificates.
+    /// Time used to check certificate validity periods.
     pub now: SystemTime,
 }
 
 /// The members of a chain and their state. Empty for types without members, and while unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Their ids, in the order of the consenters in the config in force.
+    /// Member ids, in the order of the consenters in the current config.
     pub ids: Vec<ConsenterId>,
-    /// Those that are known to be alive.
+    /// Members known to be alive.
     pub active: Vec<ConsenterId>,
 }
 
-/// What is wrong with the consenter's part of a config.
+/// An error in the consensus settings of a config.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
-    /// A type that has no settings was given some.
+    /// Metadata was supplied for a consensus type that has no settings.
     #[error("consensus metadata of type {kind} must be empty, got {bytes} bytes")]
     NotEmpty { kind: String, bytes: usize },
-    /// The type would change, which this one does not allow.
+    /// The current consensus type does not allow a type change.
     #[error("consensus type may not change from {old} to {new}")]
     TypeChange { old: String, new: String },
-    /// The type refuses its settings.
+    /// The consensus type rejects the settings.
     #[error("{reason}")]
-    Settings {
-        /// What it says of them.
-        reason: String,
-    },
+    Settings { reason: String },
 }
 
 /// An unknown consensus type. The channel is quarantined at start and refused at join (`docs/spec/rules.md` §8.3).

@@ -1,4 +1,5 @@
-//! Orders the envelopes of channels: what consenters have in common, solo, raft, and BFT.
+//! Orders the envelopes of channels. Contains the shared consenter interfaces and the solo, Raft and BFT
+//! implementations.
 //!
 //! ```text
 //! front end ── Chain::enqueue ──> driver ── Event ──> core
@@ -7,37 +8,36 @@
 //!                                   └── ConsenterSupport::write_block ──> ledger (through orderer)
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`chain`] | [`Chain`], [`Submission`], the errors and states a caller sees |
-//! | [`ticket`] | [`Tickets`], [`Ticket`]: the outcome of submissions; [`Completion`], their other end |
+//! | [`ticket`] | [`Tickets`], [`Ticket`]: the outcome of submissions; [`Completion`], the sending side |
 //! | [`meter`] | measurements of chains, and their queues |
-//! | [`support`] | [`ConsenterSupport`], [`Revalidate`], [`Keys`]: what the orderer provides to a chain |
+//! | [`support`] | [`ConsenterSupport`], [`Revalidate`], [`Keys`]: services that the orderer provides to a chain |
 //! | [`transport`], [`block_source`] | the other orderers: messages to and from them, and their blocks |
-//! | `mailbox`, `open_tickets`, `backlog` | submissions from callers to drivers by bytes, and their tickets without outcome |
-//! | `stopwatch` | the times of a driver, for the meter |
-//! | `lifecycle` | [`Lifecycle`]: the phases of a chain, for those who wait on them |
+//! | `mailbox`, `open_tickets`, `backlog` | the byte-bounded submission queue, and unresolved tickets |
+//! | `stopwatch` | latency measurements of a driver |
+//! | `lifecycle` | [`Lifecycle`]: the observable phase of a chain |
 //! | `shell` | the [`Chain`] of solo, Raft and BFT: start, halt and status |
 //! | `cluster_driver` | the event loop and the shutdown of Raft and BFT |
 //! | `batch_timer`, `block_log_limiter` | the batch timer; the rate limit for log lines about blocks |
 //! | [`consenter`] | [`Consenter`], [`MetadataValidator`]: the interface of consensus types |
 //! | [`table`] | [`ConsenterTable`]: the consensus types by name; [`register_consenter`] adds one |
 //! | [`member`] | [`Member`], [`MemberIdentity`], [`Membership`]: the consenters of a channel, for all types |
-//! | [`requirements`] | [`Requirements`]: the rules that a consensus type asks of the node |
+//! | [`requirements`] | [`Requirements`]: the rules that a consensus type requires of the node |
 //! | [`wal`] | the write-ahead log of all channels, for Raft and BFT |
-//! | [`stopped`] | what a consenter keeps outside the ledgers, for tools on a stopped node |
-//! | [`solo`] | one orderer that orders by itself |
-//! | [`raft`] | a cluster that orders by raft |
-//! | [`bft`] | a cluster that orders although some of its members are Byzantine |
+//! | [`stopped`] | access to consenter logs for tools that run on a stopped node |
+//! | [`solo`] | single-node ordering |
+//! | [`raft`] | crash fault tolerant ordering with Raft |
+//! | [`bft`] | Byzantine fault tolerant ordering |
 //!
-//! A consenter is two parts. Its core is a pure function of events: no clock, thread, randomness or `tokio`,
-//! so that simulation runs the same code. Its driver is the tasks that carry out the core's actions in order.
+//! A consenter has two parts. The core is a pure function of events, with no clock, threads, randomness or `tokio`, so
+//! simulations run the same code. The driver consists of the tasks that execute the core's actions in order.
 //!
-//! Kept here: an accepted submission is in exactly one block, or its ticket says why not; blocks are handed to
-//! the support in order of their numbers; a config message is alone in its block and nothing is ordered between
-//! it and its coming into force.
+//! Guarantees: an accepted submission is in exactly one block, or its ticket reports why not. Blocks are passed to the
+//! support in order. A config message is alone in its block, and nothing else is ordered until it is applied.
 //!
-//! Not here: the ledger, signatures, filters and policies. They are the support's.
+//! The ledger, signatures, filters and policies are provided by the support.
 
 mod backlog;
 mod batch_timer;

@@ -5,7 +5,7 @@ use tokio::task::JoinError;
 
 use crate::chain::{ChainFailure, Ended, EnqueueError, Phase, ReceiveError};
 
-/// Reasons for the end of a chain, as clients see them.
+/// Client-facing reasons why a chain stopped.
 pub(crate) const NO_CONSENTER: &str = "this node is no longer a consenter of the channel";
 pub(crate) const OTHER_TYPE: &str = "the channel has another consensus type now";
 
@@ -30,7 +30,7 @@ impl DriverExit {
     }
 }
 
-/// A chain's phase, and whether fresh blocks can be promised.
+/// A chain's phase, and whether it can guarantee new blocks.
 #[derive(Debug)]
 pub struct Lifecycle {
     phase: watch::Sender<Phase>,
@@ -56,8 +56,8 @@ impl Lifecycle {
         self.phase.borrow().clone()
     }
 
-    /// Moves to `next` if that is a later phase; returns whether it was. At the end, fresh blocks can no longer be
-    /// promised.
+    /// Advances to `next` if it is a later phase, and returns whether the phase changed. A terminal phase sets the
+    /// errored flag.
     pub fn enter(&self, next: Phase) -> bool {
         self.phase.send_if_modified(|phase| {
             let ahead = phase.rank() < next.rank();
@@ -71,7 +71,8 @@ impl Lifecycle {
         })
     }
 
-    /// Sets whether fresh blocks can be promised. Without effect on a chain that does not run.
+    /// Sets the errored flag, meaning that new blocks cannot be guaranteed. Has no effect unless the chain is running
+    /// or halting.
     pub fn set_errored(&self, errored: bool) {
         let phase = self.phase.borrow();
         if matches!(*phase, Phase::Running | Phase::Halting) {
@@ -93,15 +94,16 @@ impl Lifecycle {
         self.errored.subscribe()
     }
 
-    /// The first phase from now on for which `reached` is true.
+    /// Waits for a phase that satisfies `reached`, and returns it.
     pub async fn wait_until(&self, reached: impl FnMut(&Phase) -> bool) -> Phase {
         let mut phase = self.phase.subscribe();
         let found = phase.wait_for(reached).await.map(|phase| phase.clone());
-        // Only without a sender would it be an error, and `self` is one.
+        // This fails only if the sender is dropped, and `self` owns the sender.
         found.unwrap_or(Phase::Halted)
     }
 
-    /// Why the chain takes nothing more. Its task may stop to do so a moment before the chain's end is known.
+    /// Returns why the chain no longer accepts submissions. Waits for the phase change, since the task may stop
+    /// accepting slightly earlier.
     pub async fn refusal(&self) -> EnqueueError {
         match self.wait_until(|phase| *phase != Phase::Running).await {
             Phase::Failed(failure) => EnqueueError::Failed(failure),

@@ -8,14 +8,14 @@ use tokio::time::Instant;
 use crate::chain::Submission;
 use crate::ticket::{self, Completion, Tickets};
 
-/// Most bytes in a mailbox; above it, callers wait. The driver takes submissions within microseconds, so more would
-/// only add latency: 1 MiB is 10 ms of 100 MB/s.
+/// Mailbox capacity in bytes; callers wait when it is full. The driver receives submissions within microseconds, so a
+/// larger mailbox would only add latency: 1 MiB is 10 ms at 100 MB/s.
 pub(crate) const MAILBOX_BYTES_MAX: u32 = 1 << 20;
 
-/// What a submission counts on top of its envelope's size, so that small ones are bounded too.
+/// Overhead added to each envelope's size, so that the number of small submissions is also bounded.
 const SUBMISSION_OVERHEAD_BYTES: usize = 256;
 
-/// Makes both ends of a mailbox.
+/// Creates the sending and receiving halves of a mailbox.
 pub(crate) fn mailbox() -> (Mailbox, MailboxReceiver) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let room = Arc::new(Semaphore::new(MAILBOX_BYTES_MAX as usize));
@@ -23,7 +23,7 @@ pub(crate) fn mailbox() -> (Mailbox, MailboxReceiver) {
     (Mailbox { sender, room }, MailboxReceiver { receiver, room: ours })
 }
 
-/// The callers' end. The queue itself has no bound; `room` is what bounds it.
+/// The sending half. The channel is unbounded; the `room` semaphore enforces the limit.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
     sender: mpsc::UnboundedSender<Offer>,
@@ -35,7 +35,7 @@ pub(crate) struct Mailbox {
 pub(crate) struct Offer {
     pub(crate) submissions: Vec<Submission>,
     pub(crate) completion: Completion,
-    /// When it was put in.
+    /// Time at which the offer was enqueued.
     pub(crate) at: Instant,
     charge: u32,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Offer {
 pub(crate) struct Closed;
 
 impl Mailbox {
-    /// Puts all of them in as one, or none; waits for room.
+    /// Enqueues all submissions atomically, waiting for capacity.
     pub(crate) async fn offer(&self, submissions: Vec<Submission>) -> Result<Tickets, Closed> {
         let charge = charge(&submissions);
         let room = self.room.acquire_many(charge).await.map_err(|_| Closed)?;
@@ -56,20 +56,20 @@ impl Mailbox {
             charge,
         };
         self.sender.send(offer).map_err(|_| Closed)?;
-        room.forget(); // the receiver gives it back
+        room.forget(); // the receiver releases the permits
         Ok(tickets)
     }
 }
 
 impl Mailbox {
-    /// Bytes that wait, with what each submission counts on top.
+    /// Returns the queued bytes, including per-submission overhead.
     pub(crate) fn waiting_bytes(&self) -> u64 {
         let room = u64::try_from(self.room.available_permits()).unwrap_or(u64::MAX);
         u64::from(MAILBOX_BYTES_MAX).saturating_sub(room)
     }
 }
 
-/// The room a call takes. One that is larger than the mailbox goes in alone.
+/// Returns the capacity that a call consumes. An oversized call occupies the whole mailbox.
 fn charge(submissions: &[Submission]) -> u32 {
     let bytes: usize = submissions
         .iter()
@@ -78,7 +78,7 @@ fn charge(submissions: &[Submission]) -> u32 {
     u32::try_from(bytes).unwrap_or(u32::MAX).min(MAILBOX_BYTES_MAX)
 }
 
-/// The driver's end. Callers that wait are refused when it is closed or dropped.
+/// The receiving half. Closing or dropping it rejects waiting callers.
 #[derive(Debug)]
 pub(crate) struct MailboxReceiver {
     receiver: mpsc::UnboundedReceiver<Offer>,
@@ -86,13 +86,12 @@ pub(crate) struct MailboxReceiver {
 }
 
 impl MailboxReceiver {
-    /// Appends at least one and at most `count_max` offers to `offers`; none only when the mailbox is closed and
-    /// empty. Nothing is lost when the future is dropped.
+    /// Appends between one and `count_max` offers to `offers`, or none if the mailbox is closed and empty. Cancel safe.
     pub(crate) async fn recv_many(&mut self, offers: &mut Vec<Offer>, count_max: usize) {
         self.receiver.recv_many(offers, count_max).await;
     }
 
-    /// An offer that is there already.
+    /// Returns a queued offer without waiting.
     pub(crate) fn try_recv(&mut self) -> Option<Offer> {
         self.receiver.try_recv().ok()
     }
@@ -102,7 +101,7 @@ impl MailboxReceiver {
         self.room.add_permits(offer.charge as usize);
     }
 
-    /// Takes nothing more in; what is in can still be received.
+    /// Rejects new offers. Queued offers can still be received.
     pub(crate) fn close(&mut self) {
         self.room.close();
         self.receiver.close();

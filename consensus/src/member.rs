@@ -13,19 +13,19 @@ use protos::{BlockNumber, ConsenterId};
 use crate::consenter::ConsenterMetadata;
 use crate::requirements::Requirements;
 
-/// One consenter of a channel, as the config in force has it.
+/// A consenter of a channel, as defined by the current config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Identifies it to the other consenters.
+    /// Identifies the member to other consenters.
     pub id: ConsenterId,
     pub host: String,
-    /// TCP port; 0 where the config has none that can be.
+    /// TCP port; 0 if the configured port is out of range.
     pub port: u16,
-    /// PEM; a caller with this public key is this member.
+    /// PEM certificate. A client with this public key is authenticated as this member.
     pub client_tls_cert: Bytes,
-    /// PEM; its listener must have this public key.
+    /// PEM certificate. The member's listener must present this public key.
     pub server_tls_cert: Bytes,
-    /// Who signs for it, where consenters sign what they agree on; none for raft.
+    /// Signing identity, for consensus types that sign their decisions; `None` for Raft.
     pub identity: Option<MemberIdentity>,
 }
 
@@ -33,14 +33,14 @@ pub struct Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberIdentity {
     pub msp_id: String,
-    /// PEM of the enrolment certificate, as the config has it.
+    /// PEM enrolment certificate from the config.
     pub certificate: Bytes,
-    /// PEM: TLS roots and intermediates of its MSP, by which its listener is verified.
+    /// PEM TLS root and intermediate CAs of the member's MSP, used to verify its listener.
     pub tls_roots: Bytes,
 }
 
 impl MemberIdentity {
-    /// `msp.SerializedIdentity`, as signature headers name a creator.
+    /// Returns the `msp.SerializedIdentity` used as the creator in signature headers.
     pub fn serialized(&self) -> Bytes {
         let identity = SerializedIdentity {
             mspid: self.msp_id.clone(),
@@ -49,14 +49,16 @@ impl MemberIdentity {
         identity.encode_to_vec().into()
     }
 
-    /// Whether it is the identity of this key. A renewed certificate with the same key is the same consenter.
+    /// Whether the certificate has this public key. A renewed certificate with the same key identifies the same
+    /// consenter.
     pub fn has_key(&self, key: &PublicKey) -> bool {
         Certificate::from_pem(&self.certificate).is_ok_and(|certificate| certificate.public_key() == key)
     }
 }
 
 impl Member {
-    /// The consenters in the value `Orderers` of `config`, in its order. BFT has its members there, and so can other types.
+    /// Returns the consenters in the `Orderers` value of `config`, in order. BFT lists its members there, and other
+    /// types may too.
     pub fn listed(config: &Bundle) -> Vec<Self> {
         let consenters = config.orderer().consenters.iter();
         consenters
@@ -114,12 +116,12 @@ impl Member {
 /// Reads the members of channels of one consensus type from configs and blocks. Pure, and also available for types that
 /// this node does not run.
 pub trait Membership: Send + Sync {
-    /// The members under `config`, in its order; none where the type has no members: whoever joins such a channel orders
-    /// it. `metadata` is what the newest block carries that carries anything for the consenter. Where it is empty, the ids
-    /// are those after a genesis block.
+    /// Returns the members under `config` in order, or `None` if the type has no members and any node that joins orders
+    /// the channel. `metadata` is the latest non-empty consenter metadata in the ledger. If it is empty, the initial
+    /// ids of a genesis block apply.
     ///
     /// # Errors
-    /// In words: config and metadata do not say it.
+    /// Returns an error message if the members cannot be derived from the config and metadata.
     fn members(&self, config: &Bundle, metadata: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String>;
 
     /// The rules that nodes must apply to channels of this type.
@@ -127,8 +129,8 @@ pub trait Membership: Send + Sync {
         Requirements::default()
     }
 
-    /// What is wrong with what block `number` carries for the consenter, one sentence each. `config` is the one in force
-    /// after it, `before` what the blocks before it carry.
+    /// Validates the consenter metadata of block `number` and returns one sentence per problem. `config` is the config
+    /// after that block, and `before` is the metadata of the preceding blocks.
     fn check_block(
         &self,
         _number: BlockNumber,

@@ -7,42 +7,42 @@ use std::time::Duration;
 
 use protos::BlockNumber;
 
-/// Receives the measurements of a chain. Must be quick; does nothing by default.
+/// Receives the measurements of a chain. Methods must return quickly, and do nothing by default.
 pub trait ChainMeter: Send + Sync {
-    /// So many submissions of this node's clients were taken up by a raft chain.
+    /// Counts the local submissions that a Raft chain has accepted.
     fn proposed(&self, _normal: u64, _config: u64) {}
 
-    /// A block of normal envelopes was cut, so long after the first of them came to the cutter.
+    /// Records the time from a block's first normal envelope reaching the cutter until the block is cut.
     fn block_filled(&self, _within: Duration) {}
 
-    /// A block was cut, so long after the oldest of this node's own envelopes in it was offered to the chain.
+    /// Records the time from the submission of a block's oldest local envelope until the block is cut.
     fn block_cut(&self, _waited: Duration) {}
 
-    /// A block is agreed on, so long after it was handed to this node's log.
+    /// Records the time from passing a block to this node's log until it is committed.
     fn block_committed(&self, _after: Duration) {}
 
-    /// So many submissions of one call are durable, so long after they were offered to the chain.
+    /// Records the time from submission to durability for a number of envelopes from one call.
     fn finished(&self, _after: Duration, _count: u64) {}
 
-    /// The consenter's log has made something durable that was handed to it so long before.
+    /// Records the latency of a durable write to the consenter's log.
     fn log_written(&self, _within: Duration) {}
 
-    /// The leader has changed, or there is none any more.
+    /// Records a change or loss of leader.
     fn leader_changed(&self) {}
 
     /// The newest checkpoint of the consenter's log is at this block.
     fn checkpoint(&self, _block: BlockNumber) {}
 
-    /// A member of a BFT channel has taken so long for this.
+    /// Records the duration of a BFT protocol step.
     fn bft_step(&self, _step: BftStep, _within: Duration) {}
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BftStep {
-    /// From handing a proposal to the log until a quorum has committed itself to it.
+    /// From passing a proposal to the log until a quorum has committed to it.
     Decide,
     Write,
-    /// Fetching the blocks of others.
+    /// Fetching blocks from other members.
     Sync,
 }
 
@@ -51,22 +51,22 @@ pub struct NoMeter;
 
 impl ChainMeter for NoMeter {}
 
-/// The queues of a chain.
+/// Queue sizes of a chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChainLoad {
-    /// Bytes offered and not taken up yet, with what each envelope counts on top.
+    /// Bytes waiting in the mailbox, including per-envelope overhead.
     pub mailbox_bytes: u64,
-    /// Envelopes of this node that it has not seen in a block.
+    /// Local envelopes not yet seen in a block.
     pub pending: u64,
     pub pending_bytes: u64,
-    /// Blocks that are known to be agreed on and are not durable here.
+    /// Blocks known to be committed but not yet durable on this node.
     pub behind: u64,
 }
 
 /// The state of a member of a BFT channel (`docs/spec/bft.md` §3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BftState {
-    /// The view that it works in, or worked in last.
+    /// The current or most recent active view.
     pub view: u64,
     /// Id of that view's leader.
     pub leader: u64,
@@ -74,15 +74,15 @@ pub struct BftState {
     pub sequence: u64,
     /// Blocks decided in this view.
     pub decisions: u64,
-    /// 0: it waits for a proposal; 1: it votes for one; 2: a quorum does; 3: it waits for another view.
+    /// 0: waiting for a proposal; 1: voting for a proposal; 2: a quorum has voted for it; 3: waiting for a new view.
     pub phase: u64,
-    /// The view that it has committed itself to.
+    /// The view to which this member has committed.
     pub committed_view: u64,
-    /// The view that it asks for; without grounds to, the same.
+    /// The view that this member requests; the same view if it has no reason to request a change.
     pub asked_view: u64,
-    /// Requests in the proposal that it has accepted last.
+    /// Number of requests in the last accepted proposal.
     pub proposed: u64,
-    /// Requests in its pool, of all members.
+    /// Number of pooled requests from all members.
     pub waiting: u64,
     pub counts: BftCounts,
 }
@@ -90,11 +90,11 @@ pub struct BftState {
 /// Counters since the start of the chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BftCounts {
-    /// Requests that came into the pool.
+    /// Requests added to the pool.
     pub requests: u64,
     /// Requests refused because of their size.
     pub too_large: u64,
-    /// Requests handed to a leader, each time.
+    /// Requests forwarded to a leader, including retries.
     pub forwarded: u64,
     /// Requests that a leader has not ordered in time.
     pub overdue: u64,

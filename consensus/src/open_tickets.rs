@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use crate::meter::ChainMeter;
 use crate::ticket::{Completion, Outcome, TicketId};
 
-/// Numbers submissions and finds their outcomes' owner again. One entry a call, so its cost is per call and block,
-/// not per envelope.
+/// Numbers submissions and routes outcomes to their callers. Stores one entry per call, so the cost is per call and
+/// block, not per envelope.
 pub(crate) struct OpenTickets {
     calls: VecDeque<Call>,
     last: u64,
@@ -21,17 +21,17 @@ pub(crate) struct OpenTickets {
 struct Call {
     first: u64,
     count: usize,
-    /// How many [`OpenTickets::resolve_listed`] has not had yet.
+    /// Number of tickets not yet resolved by [`OpenTickets::resolve_listed`].
     left: usize,
-    /// How many [`OpenTickets::resolve`] has had.
+    /// Number of tickets resolved by [`OpenTickets::resolve`].
     resolved: usize,
     completion: Completion,
-    /// When it was put into the mailbox.
+    /// Time at which the call entered the mailbox.
     at: Instant,
 }
 
 impl Call {
-    /// The ticket behind its last.
+    /// Returns the exclusive end of the ticket range.
     fn end(&self) -> u64 {
         self.first + self.count as u64
     }
@@ -44,7 +44,7 @@ impl Call {
 }
 
 impl OpenTickets {
-    /// No open tickets; durable ones are reported to `meter`.
+    /// Creates an empty set that reports durable submissions to `meter`.
     pub(crate) fn new(meter: Arc<dyn ChainMeter>) -> Self {
         Self {
             calls: VecDeque::new(),
@@ -53,8 +53,7 @@ impl OpenTickets {
         }
     }
 
-    /// Numbers the `count` submissions of a call that was put into the mailbox `at` that time, after all before them;
-    /// gives the first number.
+    /// Assigns the next `count` ticket numbers to a call enqueued at time `at`. Returns the first number.
     pub(crate) fn open(&mut self, completion: Completion, count: usize, at: Instant) -> TicketId {
         let first = self.last + 1;
         self.last += count as u64;
@@ -69,7 +68,7 @@ impl OpenTickets {
         TicketId(first)
     }
 
-    /// Every ticket up to `through` that has no outcome yet gets this one.
+    /// Resolves all unresolved tickets up to and including `through`.
     pub(crate) fn resolve(&mut self, through: TicketId, outcome: &Outcome) {
         while let Some(call) = self.calls.front_mut() {
             let count = call.count_through(through);
@@ -83,7 +82,7 @@ impl OpenTickets {
         }
     }
 
-    /// One ticket gets its outcome now. It is a recent one: the search starts at the newest.
+    /// Resolves a single ticket. Searches from the newest call, since the ticket is recent.
     pub(crate) fn resolve_one(&mut self, ticket: TicketId, outcome: &Outcome) {
         if let Some(call) = self.calls.iter().rev().find(|call| call.first <= ticket.0) {
             let index = call.count_through(ticket) - 1;
@@ -91,7 +90,8 @@ impl OpenTickets {
         }
     }
 
-    /// These tickets get this outcome, each for the only time; they rise. Costs are per call and row of tickets.
+    /// Resolves `tickets`, which must be ascending and not yet resolved. The cost is per call and per run of
+    /// consecutive tickets.
     pub(crate) fn resolve_listed(&mut self, tickets: &[TicketId], outcome: &Outcome) {
         let Some(lowest) = tickets.first() else { return };
         let mut place = self.calls.partition_point(|call| call.end() <= lowest.0);
@@ -117,7 +117,7 @@ impl OpenTickets {
         }
     }
 
-    /// Every open ticket gets this outcome.
+    /// Resolves all open tickets.
     pub(crate) fn resolve_all(&mut self, outcome: &Outcome) {
         self.resolve(TicketId(self.last), outcome);
     }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_may_end_within_a_call() {
+    fn block_boundary_can_split_a_call() {
         let mut open = tickets_open();
         let (one, mut first) = tickets(2);
         let (two, mut second) = tickets(3);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn listed_tickets_may_lie_anywhere() {
+    fn listed_tickets_resolve_across_calls() {
         let mut open = tickets_open();
         let mut calls = Vec::new();
         for count in [3, 0, 2, 4] {

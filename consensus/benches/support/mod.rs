@@ -19,11 +19,11 @@ use protos::wire::etcdraft::{ConfigMetadata, Consenter as Member, Options};
 use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height};
 
 const ENVELOPE_BYTES: usize = 1024;
-/// Submissions a call: what a stream gathers.
+/// Submissions per call, matching the batching of a broadcast stream.
 pub(crate) const CALL_LEN: usize = 64;
 const BATCH_LEN: u32 = 500;
 
-/// A support that makes blocks and keeps the last one.
+/// A support that creates blocks and keeps only the last one.
 pub(crate) struct Tip {
     channel: ChannelId,
     block: Mutex<Block>,
@@ -38,7 +38,7 @@ impl Tip {
         Self {
             has_data,
             ordered: AtomicUsize::new(0),
-            channel: ChannelId::parse("bench").expect("a legal name"),
+            channel: ChannelId::parse("bench").expect("a valid channel name"),
             block: Mutex::new(block::next(
                 BlockNumber(0),
                 &[0; 32],
@@ -67,7 +67,7 @@ impl Revalidate for Tip {
     }
 }
 
-/// Blocks are signed by the ledger's side.
+/// Never called: the ledger signs blocks.
 impl Keys for Tip {
     fn sign(&self, _message: &[u8]) -> Bytes {
         unreachable!("only BFT calls it")
@@ -106,7 +106,7 @@ impl ConsenterSupport for Tip {
 
     fn batch_config(&self) -> BatchConfig {
         BatchConfig {
-            limits: BatchLimits::new(BATCH_LEN, 10 << 20, 2 << 20).expect("legal limits"),
+            limits: BatchLimits::new(BATCH_LEN, 10 << 20, 2 << 20).expect("valid limits"),
             timeout: Duration::from_secs(2),
             cut_when_idle: false,
         }
@@ -181,7 +181,7 @@ pub(crate) fn submission(number: usize) -> Submission {
 
 pub(crate) fn report(what: &str, envelopes: usize, started: Instant) {
     let nanoseconds = started.elapsed().as_nanos() / envelopes as u128;
-    println!("{what:<48} {nanoseconds:>6} ns an envelope");
+    println!("{what:<48} {nanoseconds:>6} ns per envelope");
 }
 
 /// `count` times the factor on the command line.

@@ -1,5 +1,5 @@
-//! What an etcdraft block carries for its consenter: a `common.Metadata` whose value is an `etcdraft.BlockMetadata`
-//! (`docs/spec/wire.md` §8 and `common.OrdererBlockMetadata`). The core knows the inner message only.
+//! The consenter metadata of an etcdraft block: a `common.Metadata` whose value is an `etcdraft.BlockMetadata`
+//! (`docs/spec/wire.md` §8 and `common.OrdererBlockMetadata`). The core handles only the inner message.
 
 use bytes::Bytes;
 use prost::Message;
@@ -11,7 +11,7 @@ use protos::wire::etcdraft::BlockMetadata;
 use super::error::StateError;
 use crate::consenter::ConsenterMetadata;
 
-/// The form in blocks of a serialized `etcdraft.BlockMetadata`; empty stays empty.
+/// Wraps a serialized `etcdraft.BlockMetadata` for storage in a block. Empty input stays empty.
 pub(super) fn wrap(ConsenterMetadata(value): ConsenterMetadata) -> ConsenterMetadata {
     let metadata = Metadata {
         value,
@@ -26,7 +26,7 @@ pub fn read_block_metadata(block: &Block) -> Result<Option<BlockMetadata>, State
     read(&ConsenterMetadata(orderer.unwrap_or_default().consenter_metadata))
 }
 
-/// The same of metadata that was taken out of its block already.
+/// Decodes consenter metadata that was already extracted from its block.
 pub(super) fn read(
     ConsenterMetadata(bytes): &ConsenterMetadata,
 ) -> Result<Option<BlockMetadata>, StateError> {
@@ -38,7 +38,7 @@ pub(super) fn read(
     Ok(Some(metadata))
 }
 
-/// What a genesis block means that says nothing, for this many consenters.
+/// Returns the metadata implied by a genesis block with `consenters` consenters.
 pub fn first_block_metadata(consenters: usize) -> BlockMetadata {
     BlockMetadata {
         consenter_ids: (1..=consenters as u64).collect(),
@@ -47,7 +47,7 @@ pub fn first_block_metadata(consenters: usize) -> BlockMetadata {
     }
 }
 
-/// The ids of a config with this many consenters.
+/// Returns the consenter ids, checking that there are exactly `consenters` of them.
 pub(super) fn consenter_ids(
     metadata: &BlockMetadata,
     consenters: usize,
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn block_metadata_lies_in_a_metadata_message() {
+    fn block_metadata_is_wrapped_in_metadata_message() {
         let metadata = BlockMetadata {
             consenter_ids: vec![1, 2, 4],
             next_consenter_id: 5,

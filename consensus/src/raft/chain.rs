@@ -91,7 +91,7 @@ impl RaftProtocol {
         Err(EnqueueError::NoLeader { reason })
     }
 
-    /// Returns once there was no leader for the time that a submission may wait.
+    /// Returns once the channel has been leaderless for the submission timeout.
     async fn leader_lost(&self, intake: &mut watch::Receiver<Intake>) -> EnqueueError {
         loop {
             let lost = intake.wait_for(|intake| matches!(intake, Intake::NoLeader { .. }));

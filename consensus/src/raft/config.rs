@@ -18,7 +18,7 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Limits what a config may ask for, so that sums of several timeouts do not overflow.
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
 
-/// Settings of the node, not of a channel.
+/// Node-wide Raft settings.
 #[derive(Clone, Debug)]
 pub struct RaftNode {
     pub wal: SharedWal,
@@ -105,7 +105,7 @@ mod tests {
     use crate::wal::{Identity, LogWrite, Wal};
 
     #[tokio::test]
-    async fn blocks_pulled_while_it_follows_are_no_lost_log() {
+    async fn blocks_pulled_as_follower_are_not_log_loss() {
         let folder = tempfile::tempdir().unwrap();
         let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap")).unwrap();
         let log: Arc<dyn Wal> = Arc::new(log);

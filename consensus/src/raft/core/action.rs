@@ -45,35 +45,34 @@ pub enum Action {
         /// `etcdraft.BlockMetadata`.
         metadata: ConsenterMetadata,
     },
-    /// Write this committed block of one config envelope; report
-    /// [`Event::ConfigApplied`](super::Event::ConfigApplied) or [`Event::WriteFailed`](super::Event::WriteFailed).
-    /// No other block is asked for until then.
+    /// Write this committed config block; report [`Event::ConfigApplied`](super::Event::ConfigApplied) or
+    /// [`Event::WriteFailed`](super::Event::WriteFailed). No other block write is requested until then.
     WriteConfigBlock {
         number: BlockNumber,
         /// Without metadata.
         block: Block,
-        /// `etcdraft.BlockMetadata`, of the new config already.
+        /// `etcdraft.BlockMetadata` that reflects the new config.
         metadata: ConsenterMetadata,
     },
     /// Fetch the missing blocks up to `through` from other orderers; report
     /// [`Event::CaughtUp`](super::Event::CaughtUp). No block is written meanwhile.
     CatchUp {
-        /// The last one needed.
+        /// The last block to fetch.
         through: BlockNumber,
     },
     /// Query the heights of the other consenters. Report [`Event::ChannelIsNew`](super::Event::ChannelIsNew) once a
-    /// majority, this node included, has height 1 and none is higher; report
-    /// [`Event::ChannelHasBlocks`](super::Event::ChannelHasBlocks), not known, as soon as one is higher. Later events
-    /// may make the answer obsolete; the query may go on.
+    /// majority, including this node, has height 1 and none is higher. Report
+    /// [`Event::ChannelHasBlocks`](super::Event::ChannelHasBlocks) with `is_known` false as soon as one is higher. The
+    /// query may continue even if later events make its result obsolete.
     CheckIfNew,
     /// Check whether the other consenters still have the channel. If any has a block 1, report
-    /// [`Event::ChannelHasBlocks`](super::Event::ChannelHasBlocks), known if one of these has the hash `first`. If all
-    /// others of the config in force and of `members` have answered, and none has more than the genesis block, report
-    /// [`Event::ChannelIsNew`](super::Event::ChannelIsNew).
+    /// [`Event::ChannelHasBlocks`](super::Event::ChannelHasBlocks), with `is_known` set if one such block has the hash
+    /// `first`. If all other consenters in the current config and in `members` respond with only the genesis block,
+    /// report [`Event::ChannelIsNew`](super::Event::ChannelIsNew).
     CheckIfRemoved {
         /// Header hash of block 1 in this node's former ledger.
         first: Hash,
-        /// Consensus metadata of the last config that this node had in force.
+        /// Consensus metadata of the last config that this node applied.
         members: Bytes,
     },
     /// Fetch the newest config block of other orderers; report [`Event::NewestConfig`](super::Event::NewestConfig) if
@@ -110,8 +109,8 @@ pub enum Action {
     Broken {
         reason: String,
     },
-    /// The chain ends. The driver waits for open writes, then writes
-    /// [`RaftCore::last_write`](super::RaftCore::last_write). A lost log is on record already.
+    /// Stop the chain. The driver waits for in-flight writes, then writes
+    /// [`RaftCore::last_write`](super::RaftCore::last_write). Any log loss has already been persisted.
     End(Ended),
 }
 
@@ -127,8 +126,8 @@ pub enum Notice {
     Leading {
         tip: BlockNumber,
     },
-    /// This member started without a log. It can be elected once it has this entry: 0 if it has, `u64::MAX` while no
-    /// leader has named one.
+    /// This member started without a log and can be elected once it has this entry. The index is 0 if it already has
+    /// the entry, and `u64::MAX` until a leader supplies one.
     VotesFrom {
         from: u64,
     },
@@ -142,8 +141,8 @@ pub enum Notice {
     NoLeader {
         members: usize,
     },
-    /// `Store ActiveNodes [..]`: a follower learns the list from its leader: the first one of each leader, another
-    /// one, or the next one after the members have changed.
+    /// `Store ActiveNodes [..]`: a follower received the list from its leader. Logged for each leader's first list, for
+    /// a changed list, and after a membership change.
     ActiveNodesReceived(Vec<ConsenterId>),
     /// `Current active nodes in cluster are: [..]`: a leader's list is stable; its own id first.
     ActiveNodes(Vec<ConsenterId>),
@@ -158,7 +157,7 @@ pub enum Notice {
     },
     /// Submissions that are not valid under the new config were dropped.
     Dropped {
-        /// Error of the first one.
+        /// Validation error of the first dropped submission.
         reason: String,
     },
     /// Accepted envelopes that were not seen in a block and are not retried any more.

@@ -21,7 +21,7 @@ use crate::wal::LogEntry;
 /// Why a committed entry cannot become a block of the ledger.
 #[derive(Debug, thiserror::Error)]
 enum EntryError {
-    #[error("is not a block: {0}")]
+    #[error("cannot decode the block: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("its block has no header")]
     NoHeader,
