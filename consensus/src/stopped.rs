@@ -31,10 +31,10 @@ pub trait StoppedLog {
 /// Why the log of a stopped node was not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    #[error("the node has no raft log")]
-    NoLog,
-    #[error("the raft log cannot be opened: {0}")]
-    Open(#[source] LogError),
+    #[error("the node has no {name}")]
+    NoLog { name: &'static str },
+    #[error("the {name} cannot be opened: {source}")]
+    Open { name: &'static str, source: LogError },
     #[error("this node is not a consenter")]
     NotMember,
     /// The consensus type cannot use the end of the ledger.
@@ -44,9 +44,13 @@ pub enum RepairError {
     Log(#[from] LogError),
 }
 
-pub(crate) fn open_log(wal: &StoppedWal) -> Result<&EngineLog, RepairError> {
-    let log = Option::as_ref(wal).ok_or(RepairError::NoLog)?;
-    log.as_ref().map_err(|error| RepairError::Open(error.clone()))
+/// `name` is the consensus type's term for the log in error messages.
+pub(crate) fn open_log<'a>(wal: &'a StoppedWal, name: &'static str) -> Result<&'a EngineLog, RepairError> {
+    let log = Option::as_ref(wal).ok_or(RepairError::NoLog { name })?;
+    log.as_ref().map_err(|error| RepairError::Open {
+        name,
+        source: error.clone(),
+    })
 }
 
 /// The end of a channel's ledger, with its members.
@@ -77,4 +81,34 @@ pub enum LogCheck {
     Note(String),
     /// The log lacks something that this member may have promised to others.
     Loss(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::bft::ledger_only::StoppedBft;
+    use crate::raft::ledger_only::StoppedRaft;
+
+    #[test]
+    fn repair_errors_mention_raft_only_for_raft_logs() {
+        let end = LedgerEnd {
+            channel: &ChannelId::parse("ch").unwrap(),
+            newest: &Block::default(),
+            metadata: &ConsenterMetadata::default(),
+            members: &[],
+            own: None,
+        };
+        let error = |log: &dyn StoppedLog| log.begin_anew(&end).unwrap_err().to_string();
+        let missing = StoppedWal::new(None);
+        assert_eq!(error(&StoppedBft(Arc::clone(&missing))), "the node has no log");
+        assert_eq!(error(&StoppedRaft(missing)), "the node has no raft log");
+
+        let broken = StoppedWal::new(Some(Err(LogError::failed("wal", "denied"))));
+        let (bft, raft) = (StoppedBft(Arc::clone(&broken)), StoppedRaft(broken));
+        assert_eq!(error(&bft), "the log cannot be opened: wal: denied");
+        assert_eq!(bft.accept_copy().unwrap_err().to_string(), error(&bft));
+        assert_eq!(error(&raft), "the raft log cannot be opened: wal: denied");
+    }
 }

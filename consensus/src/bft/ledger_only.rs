@@ -105,6 +105,8 @@ pub(super) fn new_log(id: ConsenterId) -> LogWrite {
 /// The BFT logs of a stopped node, if it has any.
 pub struct StoppedBft(pub StoppedWal);
 
+const LOG_NAME: &str = "log";
+
 impl StoppedLog for StoppedBft {
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
         let log = match &*self.0 {
@@ -137,7 +139,7 @@ impl StoppedLog for StoppedBft {
     }
 
     fn accept_loss(&self, end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
-        let found = open_log(&self.0)?.load(end.channel)?;
+        let found = open_log(&self.0, LOG_NAME)?.load(end.channel)?;
         if !lacks_votes(&found, end) {
             return Ok(false);
         }
@@ -145,7 +147,7 @@ impl StoppedLog for StoppedBft {
     }
 
     fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
-        let log = open_log(&self.0)?;
+        let log = open_log(&self.0, LOG_NAME)?;
         let own = end.own.ok_or(RepairError::NotMember)?;
         let found = log.load(end.channel)?;
         let decided = last_decision(end);
@@ -168,7 +170,10 @@ impl StoppedLog for StoppedBft {
     fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError> {
         match &*self.0 {
             Some(Ok(log)) => log.accept_copy().map_err(RepairError::Log),
-            Some(Err(error)) => Err(RepairError::Open(error.clone())),
+            Some(Err(error)) => Err(RepairError::Open {
+                name: LOG_NAME,
+                source: error.clone(),
+            }),
             None => Ok(Vec::new()),
         }
     }

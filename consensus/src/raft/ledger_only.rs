@@ -43,13 +43,15 @@ pub fn begin_anew(
     Ok(index)
 }
 
+const LOG_NAME: &str = "raft log";
+
 /// The Raft logs of a stopped node.
 pub struct StoppedRaft(pub StoppedWal);
 
 impl StoppedLog for StoppedRaft {
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
-        let log = match open_log(&self.0) {
-            Err(RepairError::NoLog) => return without_log(end),
+        let log = match open_log(&self.0, LOG_NAME) {
+            Err(RepairError::NoLog { .. }) => return without_log(end),
             Err(error) => return LogCheck::Loss(error.to_string()),
             Ok(log) => log.load(end.channel),
         };
@@ -75,11 +77,11 @@ impl StoppedLog for StoppedRaft {
     }
 
     fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError> {
-        Ok(open_log(&self.0)?.accept_copy()?)
+        Ok(open_log(&self.0, LOG_NAME)?.accept_copy()?)
     }
 
     fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
-        let log = open_log(&self.0)?;
+        let log = open_log(&self.0, LOG_NAME)?;
         let own = end.own.ok_or(RepairError::NotMember)?;
         let metadata = block_metadata(end.metadata, end.members.len()).map_err(unusable_ledger)?;
         begin_anew(log, end.channel, own.id, end.newest, &metadata)
