@@ -12,13 +12,14 @@ use crate::config_block::ConfigBlock;
 use crate::keys::{APPLICATION, BLOCK_VALIDATION_PATH, CONSORTIUMS};
 use crate::structure::StructureError;
 
-/// Why a channel cannot be joined with a block; its text is the whole `error` of the reply, status 400.
+/// The reason that a channel cannot be joined with a block. The message is the whole `error` field of the status 400
+/// response.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The block is no proper config block of an application channel.
+    /// The block is not a valid config block of an application channel.
     #[error("invalid join block: {0}")]
     Invalid(#[from] InvalidJoinBlock),
-    /// The channel needs more than this program has.
+    /// The channel requires unsupported capabilities.
     #[error("cannot join: {0}")]
     Unsupported(#[from] UnsupportedCapabilities),
     /// There is no policy for block signatures, so no block could be verified.
@@ -29,24 +30,23 @@ pub enum JoinError {
     UnknownRule { policy: String },
 }
 
-/// What is wrong with a join block itself.
+/// An error in the join block itself.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidJoinBlock {
-    /// Not exactly one entry with header type CONFIG.
+    /// The block does not have exactly one entry with header type CONFIG.
     #[error("block is not a config block")]
     NotConfig,
     #[error("block has no metadata")]
     NoMetadata,
-    /// Its data is not what its header names, or there is no header.
+    /// The data hash does not match, or there is no header.
     #[error("data hash in the block's header is not the hash of its data")]
     DataHash,
-    /// Its config is not valid.
     #[error("invalid config: {0}")]
     Config(#[from] BundleError),
-    /// It is a system channel's block.
+    /// The block belongs to a system channel.
     #[error("invalid config: contains consortiums: system channel not supported")]
     Consortiums,
-    /// It is no application channel's block.
+    /// The block does not belong to an application channel.
     #[error("invalid config: contains no application group")]
     NoApplication,
 }
@@ -83,13 +83,13 @@ fn open_join_block(block: &Block) -> Result<Bundle, InvalidJoinBlock> {
     let read = ConfigBlock::read(block).map_err(BundleError::from)?;
     let not_of_applications = read.config.channel_group.as_ref().and_then(find_other_kind);
     match (Bundle::from_config_block(read), not_of_applications) {
-        // If the orderer group is missing too, tools expect the kind of the channel.
+        // Tools expect the error about the channel type even if the orderer group is also missing.
         (Ok(_) | Err(BundleError::Structure(StructureError::NoOrdererGroup)), Some(other)) => Err(other),
         (bundle, _) => Ok(bundle?),
     }
 }
 
-/// Why the channel of this config is no application channel.
+/// Returns an error if the config is not that of an application channel.
 fn find_other_kind(root: &ConfigGroup) -> Option<InvalidJoinBlock> {
     if root.groups.contains_key(CONSORTIUMS) {
         Some(InvalidJoinBlock::Consortiums)
@@ -114,7 +114,7 @@ mod tests {
         Block::decode(&std::fs::read(root.join(path)).unwrap()[..]).unwrap()
     }
 
-    /// A genesis block whose channel group went through `change`, hashes right.
+    /// A genesis block with `change` applied to its channel group, and correct hashes.
     fn with_config(change: impl FnOnce(&mut ConfigGroup)) -> Block {
         let mut block = vector("blocks/raft-one.block");
         let mut config = ConfigBlock::read(&block).unwrap().config;
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn other_blocks_are_no_join_blocks() {
+    fn non_config_blocks_are_rejected() {
         for block in [Block::default(), vector("chain/raft-three/o1-001.block")] {
             assert_eq!(refused(&block), "invalid join block: block is not a config block");
         }
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_channel_is_refused_in_the_words_tools_compare() {
+    fn system_channel_error_matches_text_tools_expect() {
         let block =
             with_config(|root| drop(root.groups.insert("Consortiums".into(), ConfigGroup::default())));
         assert_eq!(
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kind_of_a_channel_is_told_before_its_orderer_group_is_missed() {
+    fn channel_type_error_precedes_missing_orderer_group() {
         let with_groups = |kept: &str| {
             with_config(|root| {
                 root.groups.retain(|name, _| name == kept);

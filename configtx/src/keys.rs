@@ -4,7 +4,7 @@
 pub const ORDERER: &str = "Orderer";
 /// Group with the applications' settings and organisations.
 pub const APPLICATION: &str = "Application";
-/// Group of a system channel; no channel of today has it.
+/// Group that only system channels have.
 pub const CONSORTIUMS: &str = "Consortiums";
 
 /// Value: names of required features.
@@ -15,7 +15,7 @@ pub const HASHING_ALGORITHM: &str = "HashingAlgorithm";
 pub const BLOCK_DATA_HASHING_STRUCTURE: &str = "BlockDataHashingStructure";
 /// Channel value: channel-wide addresses.
 pub const ORDERER_ADDRESSES: &str = "OrdererAddresses";
-/// Channel value: a name from the days of the system channel.
+/// Channel value: a legacy name used with system channels.
 pub const CONSORTIUM: &str = "Consortium";
 /// Orderer value: BFT consenters. Also accepted, and unused, as a channel value.
 pub const ORDERERS: &str = "Orderers";
@@ -25,17 +25,17 @@ pub const CONSENSUS_TYPE: &str = "ConsensusType";
 pub const BATCH_SIZE: &str = "BatchSize";
 /// Orderer value: how long a block may stay open.
 pub const BATCH_TIMEOUT: &str = "BatchTimeout";
-/// Orderer value: a limit nothing applies.
+/// Orderer value: a limit that is not enforced.
 pub const CHANNEL_RESTRICTIONS: &str = "ChannelRestrictions";
-/// Orderer value: left over, read and ignored.
+/// Orderer value: a legacy value that is decoded and ignored.
 pub const KAFKA_BROKERS: &str = "KafkaBrokers";
 /// Application value: resource names to policies.
 pub const ACLS: &str = "ACLs";
 /// Organisation value: its MSP.
 pub const MSP: &str = "MSP";
-/// Orderer organisation value: where its nodes listen.
+/// Orderer organisation value: the addresses of its nodes.
 pub const ENDPOINTS: &str = "Endpoints";
-/// Application organisation value: its first contacts.
+/// Application organisation value: its anchor peers.
 pub const ANCHOR_PEERS: &str = "AnchorPeers";
 /// Consortium value: who may create channels.
 pub const CHANNEL_CREATION_POLICY: &str = "ChannelCreationPolicy";
@@ -46,7 +46,7 @@ pub const READERS: &str = "Readers";
 pub const WRITERS: &str = "Writers";
 /// Policy: who may administer.
 pub const ADMINS: &str = "Admins";
-/// Policy of the orderer group: what makes a block's signatures enough.
+/// Policy of the orderer group: the signatures that a block requires.
 pub const BLOCK_VALIDATION: &str = "BlockValidation";
 
 /// Path of the policy a block's signatures must satisfy.

@@ -1,36 +1,36 @@
 //! Channel configuration: tree, policies, identities and the Bundle.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`bundle`] | [`Bundle`]: one immutable config, parsed and checked |
 //! | [`channel_config`], [`orderer_config`], [`application_config`], [`organization`] | its typed parts |
-//! | [`capability`] | which capability switches which behaviour |
-//! | [`consensus_metadata`] | consenters and options out of a consensus type |
+//! | [`capability`] | the features that each capability enables |
+//! | [`consensus_metadata`] | consenters and options of a consensus type |
 //! | [`tree`] | config groups as a flat map path -> element, and back |
 //! | [`update`] | config updates: delta, versions, policies, the config they lead to |
 //! | [`validator`] | a new config, proposed or found in a committed block |
 //! | [`limits`], [`outline`] | limits on configs and updates; decodes only the needed parts of one |
 //! | [`explain`] | explains an update: what it changes, who must sign, who has |
-//! | [`unknown_field`] | what a config or update holds and this program would lose |
+//! | [`unknown_field`] | unknown fields in a config or update, which decoding would drop |
 //! | [`unreadable`] | certificates in a config that peers and other orderers cannot read |
 //! | [`severity`] | how strictly configs are checked: at intake or commit |
-//! | [`transition`], [`maintenance`] | a new config against the one before it |
-//! | [`encode`] | configs in the reference's bytes |
+//! | [`transition`], [`maintenance`] | checks a new config against its predecessor |
+//! | [`encode`] | encodes configs byte for byte as Fabric does |
 //! | [`bft`] | quorum, block policy and options of a BFT channel |
-//! | [`block_verify`] | a block against its predecessor and the config in force |
+//! | [`block_verify`] | verifies a block against its predecessor and the current config |
 //! | [`chain_verify`] | verifies a chain of blocks in order |
-//! | [`join`] | may a node join a channel with this block |
+//! | [`join`] | validates join blocks |
 //! | [`compute_update`] | the update that turns one config into another |
 //! | [`genesis`] | profile -> genesis block |
 //! | [`identity`] | keys, certificates and MSPs: identities of signers |
 //! | [`policy`] | policies by path, evaluated over signatures |
 //! | [`policy_rule`] | policies as operators write them |
 //! | [`keys`] | names with a fixed meaning |
-//! | [`config_block`] | the config out of a config block |
-//! | [`duration`] | durations as the config writes them |
+//! | [`config_block`] | reads the config from a config block |
+//! | [`duration`] | the config's duration format |
 //!
-//! Everything is a function of its arguments. Not here: files, sockets, clocks, random numbers; what the
-//! metadata of a consensus means beyond its own fields.
+//! All functions are pure. The crate uses no files, sockets, clocks or random numbers, and does not interpret consensus
+//! metadata beyond its own fields.
 
 // A module with parts is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]

@@ -1,4 +1,4 @@
-//! Identities of signers: read, verified and validated.
+//! Parsing, verification and validation of signer identities.
 //!
 //! ```text
 //! SerializedIdentity --MspManager--> Identity --satisfies--> MspPrincipal
@@ -6,28 +6,28 @@
 //!                                      +-- PublicKey --verify--> true | false
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`key`] | [`PublicKey`], [`Signer`], single and batch verification |
 //! | [`certificate`] | [`Certificate`]: one parsed X.509 certificate |
-//! | [`chain`] | chains up to a root, judged as the reference judges them |
-//! | [`msp`] | [`Msp`]: one organisation's roots and rules; which identity is valid |
+//! | [`chain`] | certificate chains, validated as in Fabric |
+//! | [`msp`] | [`Msp`]: one organisation's roots and identity validation rules |
 //! | `idemix`, `any` | [`IdemixIdentity`]: an anonymous identity; [`AnyIdentity`]: either kind |
 //! | [`manager`] | [`MspManager`]: all MSPs of a channel |
-//! | `cache`, `generation_cache` | [`IdentityCache`]: identities that were read already |
+//! | `cache`, `generation_cache` | [`IdentityCache`]: recently parsed identities |
 //! | [`go_reader`] | detects certificates that peers and other orderers cannot read |
 //! | [`principal`] | [`Principal`]: the signers that a policy allows |
-//! | [`tls`] | [`TlsAuthorities`]: do TLS certificates of consenters chain |
+//! | [`tls`] | [`TlsAuthorities`]: validates the TLS certificates of consenters |
 //! | `signing` | [`SigningIdentity`]: an identity with its private key |
 //! | `external_key` | [`ExternalKey`]: a private key in an HSM |
 //! | `extensions`, `name_constraints`, `policy_rules`, `revocation` | further checks of a chain |
 //! | `pem`, `ecdsa`, `signature_algorithm` | encodings |
 //!
-//! Parsing an identity does not validate it: that happens when a principal is matched
-//! (`docs/spec/rules.md` §9). Whether an identity is valid does not depend on the time, so it is found out once
-//! and kept; only [`Identity::expires_at`] is for callers that look at a clock.
+//! Parsing an identity does not validate it. Validation happens when a principal is matched (`docs/spec/rules.md` §9).
+//! Validity does not depend on the time, so it is computed once and cached. Callers that check the time use
+//! [`Identity::expires_at`].
 //!
-//! Not here: clocks, files, and random numbers, except those that ECDSA signatures and batch verification need.
+//! This module uses no clocks or files, and uses random numbers only for ECDSA signing and batch verification.
 
 mod any;
 mod cache;
@@ -80,27 +80,25 @@ pub use tls::{TlsAuthorities, TlsCertificateError};
 
 use msp::IdentityStatus;
 
-/// A certificate under the MSP that its bytes name. Not yet validated: see [`validate`](Self::validate).
+/// A certificate and the MSP that it claims. Not yet validated: see [`validate`](Self::validate).
 pub struct Identity {
     msp: Msp,
     certificate: Arc<Certificate>,
-    /// The chain, where reading the certificate had to find it already.
+    /// The chain, if it was already built while parsing the certificate.
     known_chain: Option<chain::Chain>,
     status: OnceLock<IdentityStatus>,
 }
 
 impl Identity {
-    /// The MSP it belongs to.
     pub fn msp(&self) -> &Msp {
         &self.msp
     }
 
-    /// The name of its MSP.
     pub fn msp_id(&self) -> &str {
         self.msp.name()
     }
 
-    /// Its certificate, with the signature in it brought to low `s`.
+    /// The certificate, with its signature normalized to low S.
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }
@@ -110,12 +108,11 @@ impl Identity {
         self.certificate.der()
     }
 
-    /// The key that checks its signatures.
     pub fn public_key(&self) -> &PublicKey {
         self.certificate.public_key()
     }
 
-    /// When the certificate ends. Policies do not look at it.
+    /// The certificate's expiry time. Policies ignore it.
     pub fn expires_at(&self) -> SystemTime {
         self.certificate.expires_at()
     }
@@ -132,8 +129,7 @@ impl Identity {
 
     /// Equal for identities that count as one signer: the same, or two valid encodings of one certificate.
     ///
-    /// Around the part that its issuer signed, a certificate can be written in several ways without the
-    /// issuer's help.
+    /// Anyone can re-encode the unsigned parts of a certificate without the issuer's key.
     pub(crate) fn signer_key(&self) -> (&str, &[u8]) {
         match self.validate() {
             Ok(()) => (self.msp_id(), self.certificate.raw_tbs()),
@@ -161,7 +157,7 @@ impl Identity {
         self.status().validity.clone()
     }
 
-    /// True when this identity is what `principal` asks for (`docs/spec/rules.md` §9).
+    /// Returns true if this identity matches `principal` (`docs/spec/rules.md` §9).
     pub fn satisfies(&self, principal: &Principal) -> bool {
         principal.is_satisfied_by(self)
     }
@@ -178,9 +174,10 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// When the certificate in a serialized identity ends; `None` when there is no certificate in it.
+/// Returns the expiry time of the certificate in a serialized identity, or `None` if it has no certificate.
 ///
-/// Needs no MSP: for the expiration filter, which accepts what it cannot read (`docs/spec/rules.md` §4).
+/// Needs no MSP. Used by the expiration filter, which accepts identities that it cannot parse (`docs/spec/rules.md`
+/// §4).
 pub fn expires_at(serialized: &[u8]) -> Option<SystemTime> {
     let identity = SerializedIdentity::decode(serialized).ok()?;
     Some(Certificate::from_pem(&identity.id_bytes).ok()?.expires_at())

@@ -1,4 +1,4 @@
-//! Name constraints of authorities against the alternative names below them.
+//! Checks alternative names against the name constraints of CAs.
 
 use std::net::IpAddr;
 
@@ -17,7 +17,7 @@ pub(crate) struct SubjectNames {
 }
 
 impl SubjectNames {
-    /// `None` when a name of a kind that counts is malformed. Other kinds are passed over.
+    /// Returns `None` if a name of a supported type is malformed. Other types are skipped.
     pub(crate) fn read(names: &SubjectAlternativeName<'_>) -> Option<Self> {
         let mut read = Self::default();
         for name in &names.general_names {
@@ -45,7 +45,7 @@ fn ascii(text: &str) -> Option<String> {
     text.is_ascii().then(|| text.to_owned())
 }
 
-/// What an authority may issue for.
+/// The names that a CA may issue certificates for.
 #[derive(Debug, Default)]
 pub(crate) struct NameConstraints {
     permitted: Subtrees,

@@ -1,8 +1,8 @@
-//! The first PEM block of a text, found and read as the reference finds and reads it.
+//! Finds and decodes the first PEM block in a text, as Fabric does.
 //!
-//! A block begins with `-----BEGIN LABEL-----` at the start of a line and ends with the END line of the same
-//! label. Text around it, header lines and the label itself do not matter (`docs/spec/rules.md` §10.2). A
-//! block that does not read is passed over for the next one.
+//! A block begins with `-----BEGIN LABEL-----` at the start of a line and ends with the END line of the same label.
+//! Surrounding text, header lines and the label itself are ignored (`docs/spec/rules.md` §10.2). A malformed block is
+//! skipped in favour of the next one.
 
 use base64::Engine as _;
 use base64::alphabet;
@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 const DASHES: &[u8] = b"-----";
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
-/// Characters of base64 on a line that we write.
+/// Base64 characters per line when encoding.
 const LINE_CHARACTERS: usize = 64;
 
 /// Padding is required; bits left over in the last character may be anything.
@@ -35,7 +35,7 @@ pub(crate) fn first_block(text: &[u8]) -> Option<Vec<u8>> {
         let Some(label) = first_line.strip_suffix(DASHES) else {
             continue;
         };
-        // A BEGIN line may be a header line of the one before it: then they have the same body.
+        // A BEGIN line may be a header line of the previous block, in which case they share a body.
         let shared = last.take().filter(|body| below.len() >= body.begin.len());
         let mut body = shared.unwrap_or_else(|| Body::below(below));
         if let Some(content) = body.read(label, below.len() > body.begin.len()) {
@@ -45,16 +45,16 @@ pub(crate) fn first_block(text: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// What stands below the header lines of a block.
+/// The part of a block after its header lines.
 struct Body<'a> {
-    /// From there to the end of the text.
+    /// The text from the start of the body onward.
     begin: &'a [u8],
-    /// The base64, and what follows `-----END `; none if it does not read.
+    /// The base64 and the text after `-----END `. `None` if the body is malformed.
     parts: Option<(&'a [u8], &'a [u8])>,
 }
 
 impl<'a> Body<'a> {
-    /// That of the BEGIN line above `text`.
+    /// Finds the body for the BEGIN line that precedes `text`.
     fn below(text: &'a [u8]) -> Self {
         let mut begin = text;
         while let (line, next) = split_line(begin)
@@ -62,7 +62,7 @@ impl<'a> Body<'a> {
         {
             begin = next;
         }
-        // Base64 has no dash, so the first one belongs to the END line, or nothing reads here.
+        // Base64 has no dash, so the first dash starts the END line unless the body is malformed.
         let dash = begin.iter().position(|byte| *byte == b'-');
         let (before, after) = begin.split_at(dash.unwrap_or_default());
         Self {
@@ -88,7 +88,7 @@ impl<'a> Body<'a> {
     }
 }
 
-/// What follows the next BEGIN at the start of a line; `text` itself starts one.
+/// Returns the text after the next BEGIN at the start of a line. `text` itself starts a line.
 fn after_begin(text: &[u8]) -> Option<&[u8]> {
     let next_line = || find(text, &[b"\n", BEGIN].concat()).map(|start| &text[start + 1 + BEGIN.len()..]);
     text.strip_prefix(BEGIN).or_else(next_line)
@@ -117,7 +117,7 @@ fn decode(base64: &[u8]) -> Option<Vec<u8>> {
     BASE64.decode(characters.as_slice()).ok()
 }
 
-/// The first line without its line end and trailing white space, and what follows it.
+/// Splits off the first line, without its line ending and trailing whitespace.
 fn split_line(text: &[u8]) -> (&[u8], &[u8]) {
     let (line, rest) = match text.iter().position(|byte| *byte == b'\n') {
         Some(end) => (&text[..end], &text[end + 1..]),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn encoding_and_decoding_round_trip() {
         for length in [0, 1, 47, 48, 49, 500] {
             let content = vec![0xa5; length];
             assert_eq!(block(&encode("CERTIFICATE", &content)), Some(content), "{length}");
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_does_not_read_is_passed_over() {
+    fn malformed_block_is_skipped() {
         let good = "\n-----BEGIN B-----\nAQID\n-----END B-----\n";
         for bad in [
             "-----BEGIN A-----\n!!!!\n-----END A-----",
@@ -203,13 +203,13 @@ mod tests {
     }
 
     #[test]
-    fn padding_is_required_and_leftover_bits_are_not_looked_at() {
+    fn padding_is_required_and_trailing_bits_are_ignored() {
         assert_eq!(block("-----BEGIN A-----\nAQ\n-----END A-----\n"), None);
         assert_eq!(block("-----BEGIN A-----\nAR==\n-----END A-----\n"), Some(vec![1]));
     }
 
     #[test]
-    fn blocks_whose_begin_is_a_header_line_of_another_one_read() {
+    fn begin_line_among_headers_starts_a_block() {
         let begins = "-----BEGIN A:-----\n-----BEGIN B:-----\n";
         for (label, content) in [
             ("A:", Some(vec![1, 2, 3])),
@@ -222,14 +222,14 @@ mod tests {
     }
 
     #[test]
-    fn an_end_line_right_below_the_headers_ends_nothing() {
+    fn end_line_directly_after_headers_is_rejected() {
         assert_eq!(block("-----BEGIN A-----\n-----END A-----\n"), Some(vec![]));
         assert_eq!(block("-----BEGIN A-----\nKey: value\n-----END A-----\n"), None);
     }
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "how long it takes is the question")]
-    fn a_long_text_of_which_nothing_reads_is_refused_at_once() {
+    #[expect(clippy::disallowed_methods, reason = "the test measures elapsed time")]
+    fn long_malformed_text_is_rejected_quickly() {
         for (begin, end) in [
             ("-----BEGIN A-----\n", ""),
             ("-----BEGIN A:-----\n", "AAAAA\n-----END A:-----\n"),
@@ -243,7 +243,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_text_reads_or_is_refused(text in "(-----(BEGIN|END) [A:]?-----|\n|[A-Za-z0-9=: ]){0,40}") {
+        fn arbitrary_text_never_panics(text in "(-----(BEGIN|END) [A:]?-----|\n|[A-Za-z0-9=: ]){0,40}") {
             let _ = block(&text);
         }
     }

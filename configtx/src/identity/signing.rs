@@ -11,7 +11,7 @@ use super::certificate::{Certificate, CertificateError};
 use super::external_key::{ExternalKey, SignError};
 use super::key::{KeyError, Signer};
 
-/// Signs in the name of a certificate.
+/// An identity that can sign with its certificate's key.
 #[derive(Debug)]
 pub struct SigningIdentity {
     msp_id: String,
@@ -23,26 +23,26 @@ pub struct SigningIdentity {
 #[derive(Debug)]
 enum Key {
     Local(Box<Signer>),
-    /// Callers rely on an identity being unwind safe, which a trait object is not by itself.
+    /// Callers rely on an identity being unwind safe, which a trait object is not automatically.
     External(AssertUnwindSafe<Arc<dyn ExternalKey>>),
 }
 
-/// Why certificate and key make no [`SigningIdentity`].
+/// An error from creating a [`SigningIdentity`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SigningIdentityError {
-    /// The certificate does not read.
+    /// The certificate cannot be parsed.
     #[error("certificate: {0}")]
     Certificate(#[from] CertificateError),
-    /// The key does not read.
+    /// The key cannot be parsed.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// They do not belong together.
+    /// The key does not match the certificate.
     #[error("the private key does not belong to certificate {subject}")]
     Mismatch { subject: String },
 }
 
 impl SigningIdentity {
-    /// Takes the first PEM block of each text.
+    /// Uses the first PEM block of each text.
     pub fn new(msp_id: &str, certificate_pem: &str, key_pem: &str) -> Result<Self, SigningIdentityError> {
         let certificate = Certificate::from_pem(certificate_pem.as_bytes())?;
         let signer = Signer::from_pem(key_pem)?;
@@ -54,7 +54,7 @@ impl SigningIdentity {
         Ok(Self::of(msp_id, certificate, Key::Local(Box::new(signer))))
     }
 
-    /// `key` must be that of the certificate.
+    /// `key` must match the certificate.
     pub fn with_external_key(msp_id: &str, certificate: Certificate, key: Arc<dyn ExternalKey>) -> Self {
         Self::of(msp_id, certificate, Key::External(AssertUnwindSafe(key)))
     }
@@ -73,7 +73,6 @@ impl SigningIdentity {
         }
     }
 
-    /// The name of the MSP it speaks for.
     pub fn msp_id(&self) -> &str {
         &self.msp_id
     }
@@ -92,7 +91,7 @@ impl SigningIdentity {
         matches!(self.key, Key::External(_))
     }
 
-    /// Why an [`ExternalKey`] does not sign at the moment.
+    /// Returns the error that currently prevents an [`ExternalKey`] from signing.
     pub fn fault(&self) -> Option<SignError> {
         match &self.key {
             Key::Local(_) => None,
@@ -105,7 +104,7 @@ impl SigningIdentity {
         self.until_signed(|| self.try_sign(message))
     }
 
-    /// The same, but returns the fault instead of waiting for its end.
+    /// Like [`sign`](Self::sign), but returns the fault instead of waiting for it to clear.
     pub fn try_sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
         match &self.key {
             Key::Local(signer) => Ok(signer.sign(message)),
@@ -113,7 +112,7 @@ impl SigningIdentity {
         }
     }
 
-    /// One signature for each message. An [`ExternalKey`] makes them at the same time.
+    /// Signs each message. An [`ExternalKey`] signs them concurrently.
     pub fn try_sign_all(&self, messages: &[&[u8]]) -> Result<Vec<Vec<u8>>, SignError> {
         match &self.key {
             Key::External(key) if !messages.is_empty() => key.sign_all(messages),

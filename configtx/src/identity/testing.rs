@@ -1,4 +1,4 @@
-//! Certificates, revocation lists and MSP settings for tests, down to the last bit of their DER.
+//! Certificates, revocation lists and MSP settings for tests, with full control over their DER.
 
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::rand::SystemRandom;
@@ -16,7 +16,7 @@ use super::pem;
 pub(crate) const EKU_SERVER: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
 pub(crate) const EKU_CLIENT: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
 pub(crate) const EKU_ANY: &[u8] = &[0x55, 0x1d, 0x25, 0];
-/// The only bit of keyUsage that is looked at.
+/// The only keyUsage bit that is checked.
 pub(crate) const CERT_SIGN: u8 = 0x04;
 pub(crate) const DIGITAL_SIGNATURE: u8 = 0x80;
 
@@ -175,13 +175,13 @@ fn bits(content: &[u8]) -> Vec<u8> {
     encode(BIT_STRING, &[&[0], content])
 }
 
-/// What goes into a certificate. The default is a plain leaf, valid from 2026 to 2036.
+/// The contents of a certificate. The default is a plain leaf, valid from 2026 to 2036.
 #[derive(Clone)]
 pub(crate) struct Spec {
     pub(crate) name: &'static str,
     pub(crate) units: Vec<&'static str>,
     pub(crate) serial: u8,
-    /// Generalized time, like the end.
+    /// In generalized time format, like `end`.
     pub(crate) start: &'static str,
     pub(crate) end: &'static str,
     /// `None`: no basicConstraints.
@@ -196,7 +196,7 @@ pub(crate) struct Spec {
     pub(crate) has_high_s: bool,
     /// More extensions: last number below 2.5.29, critical or not, value.
     pub(crate) more: Vec<(u8, bool, Vec<u8>)>,
-    /// The content of the serial number, where `serial` does not do.
+    /// The raw serial number, for values that `serial` cannot express.
     pub(crate) raw_serial: Option<&'static [u8]>,
     /// Without a version, which means 1, and without extensions.
     pub(crate) is_version_1: bool,
@@ -349,7 +349,8 @@ impl Issuer {
         certificate_pem(&self.der)
     }
 
-    /// A revocation list in this issuer's name, signed with `key`; without `authority` it names none.
+    /// A revocation list in this issuer's name, signed with `key`. Without `authority`, it has no authority key
+    /// identifier.
     pub(crate) fn revocation_list(&self, serials: &[u8], key: &TestKey, authority: Option<&Self>) -> Vec<u8> {
         let time = encode(GENERALIZED_TIME, &[b"20260101000000Z"]);
         let entry = |serial: &u8| encode(SEQUENCE, &[&[INTEGER, 1, *serial], &time]);
@@ -413,7 +414,7 @@ fn sign_certificate(spec: &Spec, key: &TestKey, issuer: &[u8], issuer_key: &Test
     )
 }
 
-/// The other signature that verifies as well: with `order - s`.
+/// Returns the equivalent high-S signature, with `order - s`.
 pub(crate) fn with_high_s(curve: Curve, signature: &[u8]) -> Vec<u8> {
     let pair = Pair::read(signature).unwrap();
     assert!(pair.is_low_s(curve));

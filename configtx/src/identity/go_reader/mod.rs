@@ -1,11 +1,11 @@
-//! Detects certificates that this program can read, but programs written in Go cannot.
+//! Detects certificates that Ordain can parse but Go programs cannot.
 //!
-//! Peers and other orderers read the certificates of a config with Go's x509 parser. A config block with one that it
-//! refuses stops them, again after each restart, so none may get into a block. In committed blocks such certificates
-//! are accepted. Source: `docs/spec/rules.md` §10.1.
+//! Peers and other orderers parse the certificates in a config with Go's x509 parser and cannot process a config block
+//! with one that it rejects, so such certificates must not enter a block. They are accepted in committed blocks.
+//! Source: `docs/spec/rules.md` §10.1.
 //!
-//! The rules are those of Go 1.17 to 1.26. Only what [`Certificate`] accepts is checked, so kinds of strings and keys
-//! are not. Some rare forms are refused that Go reads.
+//! The rules are those of Go 1.17 to 1.26. The input has already been accepted by [`Certificate`], so string and key
+//! types are not checked. A few rare forms that Go accepts are rejected.
 
 mod extensions;
 mod uri;
@@ -20,42 +20,42 @@ const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 const BMP_STRING: u8 = 0x1e;
 const SET: u8 = 0x31;
-/// Fields of a certificate with a tag of their own.
+/// Context-specific tags of certificate fields.
 const VERSION: u8 = 0xa0;
 const ISSUER_ID: u8 = 0x81;
 const SUBJECT_ID: u8 = 0x82;
 const EXTENSIONS: u8 = 0xa3;
 
-/// Why Go refuses a certificate, or a revocation list.
+/// The reason that Go rejects a certificate or revocation list.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GoFault {
     /// Refused since Go 1.23.
     #[error("its serial number is negative")]
     NegativeSerial,
-    /// A byte 0 or ff in front that says nothing.
+    /// The serial number has a redundant leading 00 or ff byte.
     #[error("a serial number in it is not in its shortest form")]
     LongSerial,
-    /// An extension that no authority may mark so.
+    /// An extension that must not be marked critical.
     #[error("its extension {0} is marked critical, which is not allowed")]
     Critical(&'static str),
-    /// An extension that is read since Go 1.24. Before, a critical one made the certificate useless.
+    /// An extension supported since Go 1.24. Earlier versions cannot use a certificate that marks it critical.
     #[error("its extension {0} is critical, and programs built with Go before 1.24 do not know it")]
     CriticalAndNew(&'static str),
-    /// Something is not encoded correctly.
-    #[error("its {0} does not read")]
+    /// A field is malformed.
+    #[error("its {0} is malformed")]
     Form(&'static str),
 }
 
-/// Data in DER that others must be able to read.
+/// A DER object that other nodes must be able to parse.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DerObject<'a> {
     Certificate(&'a [u8]),
-    /// The part that is signed.
+    /// The signed part of the list.
     RevocationList(&'a [u8]),
 }
 
 impl DerObject<'_> {
-    /// Finds what Go refuses in it.
+    /// Checks that Go accepts the object.
     pub(crate) fn check(self) -> Result<(), GoFault> {
         match self {
             Self::Certificate(der) => check_certificate(der),
@@ -76,7 +76,7 @@ impl fmt::Display for DerObject<'_> {
     }
 }
 
-/// Finds what Go refuses in a certificate.
+/// Checks that Go accepts a certificate.
 fn check_certificate(der: &[u8]) -> Result<(), GoFault> {
     let mut fields = fields(der).ok_or(GoFault::Form("first part"))?;
     let version = version(&mut fields).ok_or(GoFault::Form("version"))?;
@@ -98,13 +98,13 @@ fn check_certificate(der: &[u8]) -> Result<(), GoFault> {
     }
 }
 
-/// Finds what Go refuses in the signed part of a revocation list.
+/// Checks that Go accepts the signed part of a revocation list.
 fn check_revocation_list(signed: &[u8]) -> Result<(), GoFault> {
     let mut entries = entries(signed).ok_or(GoFault::Form("first part"))?;
     while !entries.is_empty() {
         let serial = entries.sequence().and_then(|mut entry| entry.read(INTEGER));
         match check_serial(serial.ok_or(GoFault::Form("list"))?) {
-            // Such a list still reads.
+            // Go accepts negative serial numbers in a list.
             Ok(()) | Err(GoFault::NegativeSerial) => {}
             Err(fault) => return Err(fault),
         }
@@ -122,7 +122,7 @@ fn entries(signed: &[u8]) -> Option<Reader<'_>> {
         fields.read_optional(UTC_TIME);
         fields.read_optional(GENERALIZED_TIME);
     }
-    // A list without entries leaves them out.
+    // An empty list omits this field.
     Some(Reader::new(fields.read_optional(SEQUENCE).unwrap_or_default()))
 }
 
@@ -170,7 +170,7 @@ fn name(fields: &mut Reader<'_>) -> Option<()> {
     Some(())
 }
 
-/// Characters of two bytes each: no surrogates, and no noncharacters.
+/// Checks for two-byte characters, excluding surrogates and noncharacters.
 fn is_two_byte_text(bytes: &[u8]) -> bool {
     let (units, rest) = bytes.as_chunks::<2>();
     let is_character = |unit: &[u8; 2]| {
@@ -213,7 +213,7 @@ fn bits(reader: &mut Reader<'_>) -> Option<()> {
     is_clean.then_some(())
 }
 
-/// Reads an OBJECT IDENTIFIER, whose numbers must be in shortest form and fit 31 bits; gives its content.
+/// Reads an OBJECT IDENTIFIER and returns its content. Each arc must be minimally encoded and fit in 31 bits.
 fn identifier<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
     let content = reader.read(OBJECT_IDENTIFIER)?;
     let is_ended = content.last().is_some_and(|last| last & 0x80 == 0);
@@ -221,7 +221,7 @@ fn identifier<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
     (is_ended && numbers.all(is_small)).then_some(content)
 }
 
-/// One number of an identifier, seven bits a byte.
+/// Checks one arc of an identifier, encoded with seven bits per byte.
 fn is_small(number: &[u8]) -> bool {
     let join = |value: i32, byte: &u8| Some(value.checked_mul(0x80)? | i32::from(byte & 0x7f));
     number.first() != Some(&0x80) && number.iter().try_fold(0, join).is_some()
@@ -240,7 +240,7 @@ fn check_extensions(content: &[u8]) -> Result<(), GoFault> {
     Ok(())
 }
 
-/// Reads a BOOLEAN if there is one; false without.
+/// Reads an optional BOOLEAN, which defaults to false.
 fn flag(reader: &mut Reader<'_>) -> Option<bool> {
     match reader.read_optional(BOOLEAN) {
         None | Some([0]) => Some(false),

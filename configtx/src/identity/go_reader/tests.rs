@@ -2,10 +2,10 @@ use super::*;
 use crate::identity::der::encode;
 use crate::identity::testing::{Issuer, Spec, p256, sequence};
 
-/// What Go says of an authority with these settings, which this program reads.
+/// Checks a CA certificate with these settings against Go's rules. Ordain must be able to parse it.
 fn judge(spec: &Spec) -> Result<(), GoFault> {
     let der = Issuer::root(spec, p256()).der;
-    Certificate::from_der(&der).expect("it reads here");
+    Certificate::from_der(&der).expect("the certificate parses");
     check_certificate(&der)
 }
 
@@ -52,7 +52,7 @@ fn serial_numbers_are_positive_and_in_shortest_form() {
 }
 
 #[test]
-fn extensions_that_no_authority_may_mark_critical_are_refused_so() {
+fn forbidden_critical_extensions_are_rejected() {
     let id = encode(OCTET_STRING, &[&[1; 20]]);
     let issuer = sequence(&encode(0x80, &[&[1; 20]]));
     for (last, value, name) in [
@@ -68,7 +68,7 @@ fn extensions_that_no_authority_may_mark_critical_are_refused_so() {
 }
 
 #[test]
-fn policy_rules_are_refused_where_older_peers_must_understand_them() {
+fn critical_policy_extensions_are_rejected() {
     let never = sequence(&encode(0x80, &[&[0]]));
     for (last, value, name) in [
         (36, never, "policyConstraints"),
@@ -83,10 +83,10 @@ fn policy_rules_are_refused_where_older_peers_must_understand_them() {
 }
 
 #[test]
-fn what_only_looser_readers_take_is_refused() {
+fn forms_that_go_cannot_parse_are_rejected() {
     let policy = |id: &[u8]| sequence(&encode(OBJECT_IDENTIFIER, &[id]));
     let twice = sequence(&[policy(&[0x2a, 3]), policy(&[0x2a, 3])].concat());
-    // 2.25 and a number of 35 bits, as identifiers made of UUIDs have.
+    // 2.25 followed by a 35-bit arc, as in UUID-based identifiers.
     let long = sequence(&policy(&[0x69, 0x90, 0x80, 0x80, 0x80, 0]));
     let uri = sequence(&encode(0x86, &[b"http://a b/"]));
     for (last, value, name) in [
@@ -99,7 +99,7 @@ fn what_only_looser_readers_take_is_refused() {
 }
 
 #[test]
-fn a_revocation_list_is_read_up_to_its_serial_numbers() {
+fn revocation_list_serial_numbers_are_checked() {
     let root = Issuer::root(&Spec::authority("root"), p256());
     let list = root.revocation_list(&[1, 0x81], &root.key, Some(&root));
     let signed = Reader::new(&list).sequence().unwrap().element().unwrap();

@@ -1,8 +1,8 @@
-//! URIs, domains and mailboxes in certificates, as Go reads them.
+//! URIs, domains and mailboxes in certificates, as Go parses them.
 
 use std::net::Ipv6Addr;
 
-/// True for an absolute URI that Go reads. Relative ones, which no certificate may have, are not looked into.
+/// Returns true for an absolute URI that Go accepts. Relative URIs are not allowed in certificates and are not parsed.
 pub(super) fn reads(text: &str) -> bool {
     let Some((scheme, rest)) = text.split_once(':') else {
         return false;
@@ -15,7 +15,7 @@ pub(super) fn reads(text: &str) -> bool {
     is_scheme && is_plain && is_escaped_well(rest) && rest.strip_prefix("//").is_none_or(has_host)
 }
 
-/// Behind each `%` come two digits.
+/// Returns true if each `%` is followed by two hex digits.
 fn is_escaped_well(text: &str) -> bool {
     text.split('%').skip(1).all(|behind| {
         let digits = behind.as_bytes().get(..2);
@@ -23,7 +23,7 @@ fn is_escaped_well(text: &str) -> bool {
     })
 }
 
-/// True if what follows `//` begins with nothing or with a host, and a port if there is a colon.
+/// Returns true if the authority after `//` is empty, or is a host with an optional port.
 fn has_host(rest: &str) -> bool {
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
@@ -45,7 +45,7 @@ fn has_host(rest: &str) -> bool {
     is_user && is_port && is_host && is_domain(host)
 }
 
-/// True for labels between single periods, and for nothing at all.
+/// Returns true for labels separated by single periods, and for the empty string.
 pub(super) fn is_domain(text: &str) -> bool {
     let is_label = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic());
     text.is_empty() || text.split('.').all(is_label)
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn uris_read_that_have_a_scheme_and_a_plain_host() {
+    fn uri_needs_scheme_and_plain_host() {
         for good in [
             "spiffe://example.org/ns/a%20b",
             "https://user@a.b:8080/x?y#z",

@@ -33,7 +33,7 @@ const ROLE_ADMIN: u8 = 2;
 const ROLE_CLIENT: u8 = 4;
 const ROLE_PEER: u8 = 8;
 
-/// What is wrong with an Idemix MSP or identity.
+/// An error in an Idemix MSP or identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdemixError {
     #[error("Idemix requires a channel capability from V1_1 to V2_0, and is not available with V3_0")]

@@ -1,4 +1,4 @@
-//! Compares verdicts with those that Fabric gave for `tests/vectors/idemix`.
+//! Compares results with Fabric's recorded results for `tests/vectors/idemix`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Verifies many signatures at once.
+//! Batch signature verification.
 //!
 //! | signatures | are verified |
 //! |---|---|
@@ -17,16 +17,16 @@ use super::p256_table::{self, Table};
 use super::{Curve, Kind, Pair, SignatureCheck};
 use crate::identity::generation_cache::GenerationCache;
 
-/// At least this number of recent keys keep their tables, and at most twice as many: 90 MB.
+/// At least this many recent keys keep their tables, and at most twice as many (90 MB).
 const KEYS_MAX: usize = 512;
 
-/// Making a table takes about as long as it saves on so many signatures.
+/// Building a table takes about as much time as it saves over this many signatures.
 const SIGNATURES_BEFORE_TABLE: u32 = 24;
 
-/// Verifies many signatures at once, and remembers keys that sign often.
+/// Verifies signatures in batches, and caches tables for frequently used keys.
 ///
-/// Of several together it may accept a crafted Ed25519 signature that single verification refuses. So whatever nodes must
-/// agree on needs [`verify_each`](Self::verify_each).
+/// A batch may accept a crafted Ed25519 signature that single verification rejects. Use
+/// [`verify_each`](Self::verify_each) for any result that nodes must agree on.
 pub struct BatchVerifier {
     /// ECDSA keys on P-256, by their points.
     keys: GenerationCache<Arc<Key>>,
@@ -50,7 +50,7 @@ impl Key {
 }
 
 impl BatchVerifier {
-    /// Whether each signature is good, in the order of `checks`.
+    /// Returns whether each signature is valid, in the order of `checks`.
     pub fn verify(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
         let claims: Vec<_> = checks.iter().map(ed25519_claim).collect();
         let batch: Vec<_> = claims.iter().flatten().copied().collect();
@@ -65,7 +65,7 @@ impl BatchVerifier {
         verify_unconfirmed(checks, self.confirm_by_tables(checks))
     }
 
-    /// False: the library must verify it.
+    /// False means that the library must verify the signature.
     fn confirm_by_tables(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
         let key = |check: &SignatureCheck<'_>| {
             matches!(check.key.kind, Kind::Ecdsa(Curve::P256, _)).then(|| self.key(&check.key.raw))
@@ -113,7 +113,7 @@ fn verify_unconfirmed(checks: &[SignatureCheck<'_>], confirmed: impl IntoIterato
         .collect()
 }
 
-/// None for a key without a table yet, and for what cannot verify anyway.
+/// Returns `None` if the key has no table yet, or the signature cannot be valid.
 fn p256_claim<'a>(check: &SignatureCheck<'_>, key: &'a Key) -> Option<p256_table::Claim<'a>> {
     let table = key.table(&check.key.raw)?;
     let pair = Pair::read(check.signature).filter(|pair| pair.is_low_s(Curve::P256))?;
@@ -121,7 +121,7 @@ fn p256_claim<'a>(check: &SignatureCheck<'_>, key: &'a Key) -> Option<p256_table
     p256_table::Claim::new(table, digest.as_ref(), &pair.to_fixed(Curve::P256)?)
 }
 
-/// None for another algorithm, and for what cannot verify anyway.
+/// Returns `None` for other algorithms, or if the signature cannot be valid.
 fn ed25519_claim<'a>(check: &SignatureCheck<'a>) -> Option<ed25519_batch::Claim<'a>> {
     let Kind::Ed25519(Some(key)) = &check.key.kind else {
         return None;

@@ -1,15 +1,15 @@
-//! Ed25519 signatures that are verified together.
+//! Batch verification of Ed25519 signatures.
 //!
-//! A signature `(R, s)` of a message by the key `A` holds if `s·B = R + h·A`, where `h` is the hash of all three. The
-//! equations of a batch are added up, each multiplied by a random `z`:
+//! A signature `(R, s)` of a message by the key `A` is valid if `s·B = R + h·A`, where `h` is the hash of `R`, `A` and
+//! the message. The equations of a batch are summed, each multiplied by a random `z`:
 //!
 //! ```text
 //! sum(z·s)·B = sum(z·R) + sum(z·h)·A + sum(z'·h')·A' + ...
 //! ```
 //!
-//! Each key occurs once, whatever the number of its signatures. The library's own batch lacks this; it saves a third of
-//! the time if few clients send much. The sum can also hold for signatures crafted from points of small order, which
-//! single verification refuses.
+//! Each key occurs only once, however many signatures it has. The library's batch verifier lacks this optimization,
+//! which saves a third of the time when a few clients send many messages. The sum can also hold for signatures crafted
+//! from small-order points, which single verification rejects.
 
 use std::collections::HashMap;
 
@@ -23,7 +23,7 @@ use ed25519_dalek::{Signature, VerifyingKey};
 /// Half as long as the group's order, so that it cannot be guessed.
 const FACTOR_BYTES: usize = 16;
 
-/// A signature, with what is needed to verify it.
+/// A signature and the inputs for verifying it.
 #[derive(Clone, Copy)]
 pub(super) struct Claim<'a> {
     pub key: &'a VerifyingKey,
@@ -32,7 +32,7 @@ pub(super) struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// `h`.
+    /// Computes `h`.
     fn hash(&self) -> Scalar {
         let mut context = digest::Context::new(&digest::SHA512);
         context.update(self.signature.r_bytes());
@@ -49,12 +49,12 @@ impl Claim<'_> {
     }
 }
 
-/// Whether all of them are valid. If not, some of them may still be.
+/// Returns true if all signatures are valid. If false, some of them may still be valid.
 pub(super) fn verify(claims: &[Claim<'_>]) -> bool {
     sum(claims).is_some_and(|sum| sum.is_identity())
 }
 
-/// Right side less left side; none if a signature is no pair of a point and a number.
+/// Returns the right side minus the left side, or `None` if a signature is not a valid point and scalar.
 fn sum(claims: &[Claim<'_>]) -> Option<EdwardsPoint> {
     let factors = random_factors(claims.len())?;
     let mut of_base = Scalar::ZERO;
@@ -72,7 +72,7 @@ fn sum(claims: &[Claim<'_>]) -> Option<EdwardsPoint> {
     EdwardsPoint::optional_multiscalar_mul(scalars, points)
 }
 
-/// None if the system has no random numbers to give.
+/// Returns `None` if the system's random number generator fails.
 fn random_factors(count: usize) -> Option<Vec<Scalar>> {
     let mut bytes = vec![0; count * FACTOR_BYTES];
     rand::fill(&mut bytes).ok()?;

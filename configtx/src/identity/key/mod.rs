@@ -3,15 +3,15 @@
 //! - Ed25519 over the message itself, ECDSA over its SHA-256 (SHA3-256 where the MSP says so) with low `s`
 //!   (`docs/spec/rules.md` §10.3).
 //! - [`PublicKey::verify`] and [`verify_each`] give the result that all nodes agree on. A [`BatchVerifier`] may accept
-//!   a crafted Ed25519 signature that they refuse, so it is only for checks that other nodes need not repeat: the
+//!   a crafted Ed25519 signature that they reject, so it is only for checks that other nodes need not repeat: the
 //!   Writers check of Broadcast.
 //! - A key is parsed once, into the form that verification needs.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `signer` | [`Signer`]: the private side |
-//! | `batch` | [`BatchVerifier`]: many signatures at once |
-//! | `ed25519_batch`, `p256_table` | what saves time there, for each kind of key |
+//! | `signer` | [`Signer`]: private keys |
+//! | `batch` | [`BatchVerifier`]: batch verification |
+//! | `ed25519_batch`, `p256_table` | batch optimizations for each key type |
 
 mod batch;
 mod ed25519_batch;
@@ -32,14 +32,14 @@ use super::idemix::scheme::{IssuerKey, Pseudonym};
 pub use batch::BatchVerifier;
 pub use signer::{KeyError, Signer};
 
-/// Which hash ECDSA signatures of messages are made over. Ed25519 does not look at it.
+/// The hash function for ECDSA message signatures. Ed25519 ignores it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HashFamily {
     /// SHA-256, the default.
     #[default]
     Sha2,
     Sha3,
-    /// An unknown name: an MSP may have it, but no ECDSA signature verifies then.
+    /// An unknown name. An MSP may use it, but then no ECDSA signature verifies.
     Unknown,
 }
 
@@ -62,7 +62,7 @@ impl HashFamily {
     }
 }
 
-/// What kind of key a [`PublicKey`] or [`Signer`] is.
+/// The algorithm of a [`PublicKey`] or [`Signer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyAlgorithm {
@@ -73,7 +73,7 @@ pub enum KeyAlgorithm {
     Ed25519,
     /// RSA: for certificate authorities only, never for messages.
     Rsa,
-    /// An Idemix pseudonym, which no certificate has.
+    /// An Idemix pseudonym. Never occurs in a certificate.
     Idemix,
 }
 
@@ -103,7 +103,7 @@ pub struct PublicKey {
 
 #[derive(Clone)]
 enum Kind {
-    /// `None`: 32 bytes that are no point. Such a certificate parses, and no signature verifies.
+    /// `None` if the 32 bytes are not a valid point. Such a certificate parses, but no signature verifies.
     Ed25519(Option<Box<VerifyingKey>>),
     P224(Box<p224::ecdsa::VerifyingKey>),
     Ecdsa(Curve, ParsedPublicKey),
@@ -162,7 +162,6 @@ impl PublicKey {
         }
     }
 
-    /// What kind of key it is.
     pub fn algorithm(&self) -> KeyAlgorithm {
         match &self.kind {
             Kind::Ed25519(_) => KeyAlgorithm::Ed25519,
@@ -186,8 +185,8 @@ impl PublicKey {
         }
     }
 
-    /// True when `signature` over `message` verifies: the verdict all nodes share
-    /// (`docs/spec/rules.md` §10.3). An RSA key verifies nothing here.
+    /// Returns true if `signature` over `message` is valid. All nodes get the same result (`docs/spec/rules.md` §10.3).
+    /// Always false for an RSA key.
     pub fn verify(&self, hash: HashFamily, message: &[u8], signature: &[u8]) -> bool {
         match &self.kind {
             Kind::Ed25519(key) => verify_ed25519(key.as_deref(), message, signature),
@@ -198,14 +197,14 @@ impl PublicKey {
         }
     }
 
-    /// The low-S DER form of an ECDSA signature that is `r` and `s` in two halves, as PKCS#11 returns it. `None` if these
-    /// are no numbers of this key's curve. Does not verify it.
+    /// Converts a raw ECDSA signature (`r` followed by `s`, as PKCS#11 returns it) to low-S DER. Returns `None` if the
+    /// numbers are out of range for this key's curve. Does not verify the signature.
     pub fn signature_from_raw(&self, raw: &[u8]) -> Option<Vec<u8>> {
         let curve = self.curve()?;
         Pair::from_halves(raw, curve)?.to_low_s_der(curve)
     }
 
-    /// Verifies a P-224 signature of a digest, whatever its `s`: certificates may have a high one.
+    /// Verifies a P-224 signature of a digest. Accepts a high `s`, which certificates may have.
     pub(crate) fn verify_p224_digest(&self, digest: &[u8], signature: &Pair<'_>) -> bool {
         let Kind::P224(key) = &self.kind else { return false };
         p224_signature(signature).is_some_and(|signature| key.verify_prehash(digest, &signature).is_ok())
@@ -254,8 +253,8 @@ fn verify_ecdsa(
     if hash == HashFamily::Sha2 {
         return key.verify_sig(message, &strict).is_ok();
     }
-    // The library has no SHA3-256 for these curves. ECDSA only sees 32 bytes of digest, so they go in under
-    // the name of the other hash of that length.
+    // The library has no SHA3-256 for these curves. ECDSA only sees a 32-byte digest, so it is passed in as a SHA-256
+    // digest.
     hash.digest(message)
         .and_then(|hashed| digest::Digest::import_less_safe(hashed.as_ref(), &digest::SHA256).ok())
         .is_some_and(|hashed| key.verify_digest_sig(&hashed, &strict).is_ok())
@@ -276,7 +275,7 @@ fn p224_signature(pair: &Pair<'_>) -> Option<p224::ecdsa::Signature> {
 
 #[derive(Clone, Copy, Debug)]
 pub struct SignatureCheck<'a> {
-    /// Whose signature it is said to be.
+    /// The key of the claimed signer.
     pub key: &'a PublicKey,
     /// The hash of the signer's MSP.
     pub hash: HashFamily,
@@ -286,13 +285,13 @@ pub struct SignatureCheck<'a> {
 }
 
 impl SignatureCheck<'_> {
-    /// Verifies this one; see [`PublicKey::verify`].
+    /// Verifies this signature; see [`PublicKey::verify`].
     pub fn verify(&self) -> bool {
         self.key.verify(self.hash, self.message, self.signature)
     }
 }
 
-/// Verifies every signature by itself, in order.
+/// Verifies each signature individually, in order.
 pub fn verify_each(checks: &[SignatureCheck<'_>]) -> Vec<bool> {
     checks.iter().map(SignatureCheck::verify).collect()
 }

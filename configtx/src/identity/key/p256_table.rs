@@ -1,7 +1,8 @@
-//! ECDSA on P-256 by keys that sign often.
+//! Table-based ECDSA verification on P-256 for frequently used keys.
 //!
-//! A signature holds if `r` is the x of `u·G + v·Q`, where `Q` is the key. A table has every signed digit's multiple of a
-//! point, for every place of a scalar. So the two products are a sum of 69 table entries, without any doubling.
+//! A signature is valid if `r` is the x coordinate of `u·G + v·Q`, where `Q` is the key. A table holds a point's
+//! multiple for every signed digit at every position of a scalar. The two products are therefore a sum of 69 table
+//! entries, without any doubling.
 //!
 //! The entries are added in pairs, in affine coordinates. Each such addition divides, and all divisions of one round share one
 //! inversion (Montgomery's trick), across signatures too. Nothing else is shared: each signature has its own equation, and its
@@ -13,11 +14,11 @@ use std::sync::LazyLock;
 use crrl::field::GFp256;
 use crrl::p256::{Point, Scalar};
 
-/// Those of a scalar, and one for the carry of its highest digit.
+/// The bits of a scalar, plus one for the carry of its highest digit.
 const SCALAR_BITS: usize = 257;
 /// 86 KiB for each key.
 const KEY_DIGIT_BITS: usize = 6;
-/// 832 KiB, once.
+/// 832 KiB, shared by all keys.
 const BASE_DIGIT_BITS: usize = 10;
 
 const _: () = assert!(SCALAR_BITS.div_ceil(KEY_DIGIT_BITS) <= 64, "a bit for each sign");
@@ -34,12 +35,12 @@ struct AffinePoint {
 /// Multiples of a point.
 pub(super) struct Table {
     digit_bits: usize,
-    /// For each place of a scalar, the multiples by 1 to `2^(digit_bits - 1)`.
+    /// For each digit position of a scalar, the multiples by 1 to `2^(digit_bits - 1)`.
     multiples: Vec<AffinePoint>,
 }
 
 impl Table {
-    /// Of a key, given as an uncompressed point. None if it is not on the curve.
+    /// Builds the table for a key given as an uncompressed point. Returns `None` if it is not on the curve.
     pub(super) fn new(key: &[u8]) -> Option<Self> {
         let point = Point::decode(key).filter(|point| point.isneutral() == 0)?;
         Some(Self::of(point, KEY_DIGIT_BITS))
@@ -67,7 +68,8 @@ impl Table {
 
     /// Appends the entries whose sum is the point times `scalar`.
     ///
-    /// All are read before one is used, so that their cache misses overlap. Signs are random, and a branch on them is slow.
+    /// All entries are loaded before any is used, so that their cache misses overlap. Signs are random, so branching on
+    /// them is slow.
     fn append_terms(&self, scalar: Scalar, terms: &mut Vec<AffinePoint>) {
         let rows = self.multiples.chunks_exact(1 << (self.digit_bits - 1));
         let (first, mut negatives) = (terms.len(), 0_u64);
@@ -84,7 +86,7 @@ impl Table {
     }
 }
 
-/// A signature, with what is needed to verify it.
+/// A signature and the inputs for verifying it.
 pub(super) struct Claim<'a> {
     table: &'a Table,
     digest: Scalar,
@@ -109,8 +111,9 @@ impl<'a> Claim<'a> {
     }
 }
 
-/// True for each signature that is good. False says that the library must be asked: two cases that no honest signer ever meets
-/// are left to it, an x above the group's order and a sum of two points with the same x.
+/// Returns true for each signature confirmed as valid. On false, the library must verify the signature, because two
+/// cases that honest signers never produce are not handled here: an x above the group order, and a sum of two points
+/// with the same x.
 pub(super) fn verify(claims: &[Claim<'_>]) -> Vec<bool> {
     let mut inverses: Vec<_> = claims.iter().map(|claim| claim.s).collect();
     Scalar::batch_invert(&mut inverses);
@@ -157,7 +160,8 @@ fn add_pairs(sums: &mut [Vec<AffinePoint>]) {
     }
 }
 
-/// None of them may be zero. That of `crrl` takes constant time, and inverts once for every 200.
+/// Inverts all numbers, none of which may be zero. The `crrl` equivalent runs in constant time and needs one inversion
+/// per 200 numbers.
 fn invert_all(numbers: &mut [GFp256]) {
     let mut product = GFp256::ONE;
     let mut products_before = Vec::with_capacity(numbers.len());
@@ -171,7 +175,7 @@ fn invert_all(numbers: &mut [GFp256]) {
     }
 }
 
-/// From the lowest on, each above `-2^(bits - 1)` and at most `2^(bits - 1)`.
+/// Returns the digits, least significant first, each above `-2^(bits - 1)` and at most `2^(bits - 1)`.
 fn signed_digits(scalar: Scalar, bits: usize) -> impl Iterator<Item = isize> {
     let mut bytes = [0; 35];
     bytes[..32].copy_from_slice(&scalar.encode());
@@ -186,7 +190,7 @@ fn signed_digits(scalar: Scalar, bits: usize) -> impl Iterator<Item = isize> {
     })
 }
 
-/// A number of at most 32 bytes.
+/// Converts a big-endian number of at most 32 bytes.
 fn little_endian(number: &[u8]) -> [u8; 32] {
     let mut turned = [0; 32];
     for (to, from) in turned.iter_mut().zip(number.iter().rev()) {
@@ -230,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_of_the_library_are_confirmed_and_spoiled_ones_beside_them_are_not() {
+    fn mixed_batch_confirms_only_valid_signatures() {
         let keys = [ecdsa(Curve::P256), ecdsa(Curve::P256)];
         let tables = [0, 1].map(|n| Table::new(keys[n].signer().public_key().as_bytes()).unwrap());
         let claim = |n: usize| {
@@ -255,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_outside_the_group_make_no_claim_and_what_is_no_point_no_table() {
+    fn out_of_range_scalars_and_invalid_points_are_rejected() {
         let table = Table::of(Point::BASE, KEY_DIGIT_BITS);
         let (digest, good) = with_factors(Scalar::from_u32(5), Scalar::from_u32(7));
         assert!(confirms(&table, &digest, &good));
@@ -272,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_of_points_with_one_x_is_left_to_the_library_and_spoils_no_other() {
+    fn equal_x_sum_falls_back_without_affecting_others() {
         let table = Table::of(Point::BASE, KEY_DIGIT_BITS);
         let five = Scalar::from_u32(5);
         let signed = [

@@ -1,4 +1,4 @@
-//! Private keys: read from PEM or DER, sign, and are wiped.
+//! Private keys: parsing from PEM or DER, signing and zeroization.
 
 use std::fmt;
 
@@ -14,13 +14,13 @@ use crate::identity::der::{self, Reader};
 use crate::identity::ecdsa::{Curve, Pair};
 use crate::identity::pem;
 
-/// Why a private key could not be used. Says nothing about the key's content.
+/// An error from loading a private key. Reveals nothing about the key's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// There is no PEM block.
     #[error("private key is not PEM")]
     NotPem,
-    /// It has a pass phrase.
+    /// The key is protected by a passphrase.
     #[error(
         "private key is encrypted; write it without a pass phrase: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW"
     )]
@@ -28,7 +28,7 @@ pub enum KeyError {
     /// Neither PKCS#8 nor SEC 1.
     #[error("private key is neither PKCS#8 nor an EC PRIVATE KEY")]
     Malformed,
-    /// An algorithm or curve that signs nothing here.
+    /// The algorithm or curve is not supported for signing.
     #[error("private key has an unsupported algorithm; Ed25519, P-224, P-256, P-384 and P-521 are known")]
     Unsupported,
     /// The numbers do not form a key.
@@ -48,15 +48,15 @@ pub(super) enum Secret {
     Ecdsa(Curve, EcdsaKeyPair),
 }
 
-/// What PEM says of keys with a pass phrase: in the label of PKCS#8, or in a header line.
+/// PEM markers of an encrypted key: the PKCS#8 label, or a header line.
 const ENCRYPTED_MARKS: [&str; 2] = ["-----BEGIN ENCRYPTED PRIVATE KEY-----", "Proc-Type: 4,ENCRYPTED"];
-/// Ends the curve that openssl writes before a key, which names its curve as well.
+/// Ends the curve parameters that openssl writes before a key. The key itself also names its curve.
 const PARAMETERS_END: &str = "-----END EC PARAMETERS-----";
 const ED25519_OID: [u8; 3] = [0x2b, 0x65, 0x70];
 const EC_PUBLIC_KEY_OID: [u8; 7] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 
 impl Signer {
-    /// Reads the first PEM block behind `EC PARAMETERS`: PKCS#8 (`PRIVATE KEY`) or SEC 1 (`EC PRIVATE KEY`).
+    /// Parses the first PEM block after any `EC PARAMETERS`: PKCS#8 (`PRIVATE KEY`) or SEC 1 (`EC PRIVATE KEY`).
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
         if ENCRYPTED_MARKS.iter().any(|mark| text.contains(mark)) {
             return Err(KeyError::Encrypted);
@@ -112,7 +112,7 @@ impl Signer {
         Self::from_ec(der, curve.ok_or(KeyError::Unsupported)?, scalar)
     }
 
-    /// `rest` stands behind the version of an `ECPrivateKey`.
+    /// `rest` is positioned after the version of an `ECPrivateKey`.
     fn from_sec1(der: &[u8], mut rest: Reader<'_>) -> Result<Self, KeyError> {
         /// `parameters [0]`, explicitly tagged.
         const PARAMETERS: u8 = 0xa0;
@@ -192,8 +192,8 @@ fn sign_ecdsa(curve: Curve, key: &EcdsaKeyPair, message: &[u8]) -> Vec<u8> {
     )
 }
 
-/// The SHA-256 of `message` behind 16 zero bytes. The library signs on P-384 over SHA-384 only; ECDSA reads
-/// a digest as a big-endian number, and zeros before a number do not change it.
+/// Returns the SHA-256 of `message` prefixed with 16 zero bytes. On P-384 the library only signs SHA-384 digests. ECDSA
+/// reads a digest as a big-endian number, so leading zeros do not change it.
 fn padded_to_sha384(message: &[u8]) -> digest::Digest {
     let mut padded = [0; 48];
     padded[16..].copy_from_slice(digest::digest(&digest::SHA256, message).as_ref());

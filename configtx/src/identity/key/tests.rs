@@ -18,7 +18,7 @@ fn every_curve_signs_low_s_over_sha256_and_verifies() {
     for curve in CURVES {
         let key = ecdsa(curve);
         let signer = key.signer();
-        // The half of `s` that comes first is a matter of chance, so a few rounds are needed to see both.
+        // Whether `s` is initially high or low is random, so several rounds are needed to cover both.
         for round in 0..20_u8 {
             let signature = signer.sign(&[round]);
             assert!(Pair::read(&signature).unwrap().is_low_s(curve), "{curve:?}");
@@ -37,7 +37,7 @@ fn every_curve_signs_low_s_over_sha256_and_verifies() {
 }
 
 #[test]
-fn a_raw_signature_with_either_s_becomes_the_low_one_in_der() {
+fn raw_signature_converts_to_low_s_der() {
     for curve in CURVES {
         let key = ecdsa(curve);
         let (public, low) = (key.signer().public_key(), key.signer().sign(b"message"));
@@ -59,7 +59,7 @@ fn a_raw_signature_with_either_s_becomes_the_low_one_in_der() {
 }
 
 #[test]
-fn high_s_is_refused_though_the_mathematics_would_accept_it() {
+fn high_s_signature_is_rejected() {
     for curve in CURVES {
         let key = ecdsa(curve);
         let signature = key.signer().sign(b"message");
@@ -74,7 +74,7 @@ fn high_s_is_refused_though_the_mathematics_would_accept_it() {
 }
 
 #[test]
-fn what_follows_an_ecdsa_signature_is_ignored() {
+fn bytes_after_ecdsa_signature_are_ignored() {
     for curve in CURVES {
         let key = ecdsa(curve);
         let mut signature = key.signer().sign(b"message");
@@ -149,7 +149,7 @@ fn the_sha3_family_is_sha3_256_of_the_message_on_every_curve() {
 }
 
 #[test]
-fn ed25519_looks_at_no_hash_family() {
+fn ed25519_ignores_hash_family() {
     let key = ed25519();
     let signature = key.signer().sign(b"message");
     for family in [HashFamily::Sha2, HashFamily::Sha3, HashFamily::Unknown] {
@@ -186,7 +186,7 @@ fn signature_of_nobody() -> Vec<u8> {
 }
 
 #[test]
-fn small_order_and_non_canonical_ed25519_keys_verify_as_in_the_reference() {
+fn small_order_and_non_canonical_keys_match_fabric() {
     for key in [NEUTRAL, NEUTRAL_NOT_CANONICAL] {
         let key = PublicKey::ed25519(&key).unwrap();
         assert!(key.verify(HashFamily::Sha2, b"any message", &signature_of_nobody()));
@@ -208,7 +208,7 @@ fn s_at_or_above_the_order_is_refused() {
 }
 
 #[test]
-fn bytes_that_are_no_point_make_a_key_that_verifies_nothing() {
+fn invalid_point_key_verifies_nothing() {
     // y = 2 has no x.
     let mut no_point = [0; 32];
     no_point[0] = 2;
@@ -262,7 +262,7 @@ fn a_batch_gives_the_verdicts_of_single_verification() {
 }
 
 #[test]
-fn who_signs_often_with_p256_gets_the_verdicts_of_single_verification() {
+fn frequent_p256_signer_matches_single_verification() {
     let keys = [ecdsa(Curve::P256), ecdsa(Curve::P256)];
     let messages: Vec<_> = (0..100_u8).map(|n| vec![n; usize::from(n)]).collect();
     let mut signatures: Vec<_> = messages
@@ -270,7 +270,7 @@ fn who_signs_often_with_p256_gets_the_verdicts_of_single_verification() {
         .enumerate()
         .map(|(n, message)| keys[n % 2].signer().sign(message))
         .collect();
-    // Of every fourth one a byte of `r` or `s` is wrong.
+    // Corrupt a byte of `r` or `s` in every fourth signature.
     for (place, signature) in signatures.iter_mut().enumerate().step_by(4) {
         let byte = if place % 8 == 0 { 10 } else { signature.len() - 10 };
         signature[byte] ^= 1;
@@ -307,7 +307,7 @@ fn keys_read_from_pkcs8_and_sec1_sign_alike() {
 }
 
 #[test]
-fn the_curve_may_stand_before_the_key() {
+fn ec_parameters_may_precede_the_key() {
     let pkcs8 = ecdsa_pkcs8(Curve::P256);
     let alone = pem_of("EC PRIVATE KEY", &sec1_of(&pkcs8));
     let parameters = pem_of("EC PARAMETERS", &[6, 8, 42, 134, 72, 206, 61, 3, 1, 7]);
@@ -338,7 +338,7 @@ fn sec1_of(pkcs8: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn unusable_private_keys_say_why() {
+fn unusable_private_keys_report_the_cause() {
     assert_eq!(Signer::from_pem("no key").unwrap_err(), KeyError::NotPem);
     assert_eq!(
         Signer::from_pem(&pem_of("PRIVATE KEY", b"junk")).unwrap_err(),
@@ -379,7 +379,7 @@ fn a_signer_does_not_print_its_secret() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_a_key_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_key_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let _ = Signer::from_der(&bytes);
         let _ = PublicKey::rsa(&bytes);
         let _ = PublicKey::ed25519(&bytes);
@@ -389,7 +389,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_a_signature_or_refused(
+    fn arbitrary_signature_bytes_never_panic(
         bytes in proptest::collection::vec(any::<u8>(), 0..140),
         family in prop_oneof![Just(HashFamily::Sha2), Just(HashFamily::Sha3), Just(HashFamily::Unknown)],
     ) {

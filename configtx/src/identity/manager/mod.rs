@@ -68,7 +68,7 @@ pub struct MspManager {
     cache: IdentityCache,
 }
 
-/// Why the MSPs of a configuration do not go together.
+/// An error from setting up the MSPs of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MspManagerError {
     /// The MSP of an organisation is not valid.
@@ -78,13 +78,11 @@ pub enum MspManagerError {
         org: String,
         source: Box<MspError>,
     },
-    /// Two organisations have one MSP ID and different settings.
+    /// Two organisations have the same MSP ID but different settings.
     #[error("organisations {first} and {second} share msp {msp_id} with different settings")]
     Conflict {
         msp_id: String,
-        /// Path of one group.
         first: String,
-        /// Path of the other.
         second: String,
     },
 }
@@ -97,7 +95,7 @@ impl MspManager {
         level: MspLevel,
     ) -> Result<Self, MspManagerError> {
         let mut manager = Self::default();
-        // Maps, since a config may have any number of organisations.
+        // Use a map, since a config may have any number of organisations.
         let mut by_settings = BTreeMap::<Vec<u8>, AnyMsp>::new();
         for (org, config) in orgs {
             let msp = match by_settings.entry(config.encode_to_vec()) {
@@ -127,7 +125,7 @@ impl MspManager {
         }
     }
 
-    /// Checks one X.509 or Idemix definition by itself.
+    /// Validates a single X.509 or Idemix definition.
     pub fn check_definition(config: &MspConfig, level: MspLevel) -> Result<(), MspError> {
         AnyMsp::new(config, level).map(drop)
     }
@@ -210,7 +208,7 @@ impl MspManager {
         self.by_org.get(path).map(AnyMsp::name)
     }
 
-    /// The TLS authorities of all organisations, in DER.
+    /// The TLS CAs of all organisations, in DER.
     pub fn tls_authorities(&self) -> impl Iterator<Item = &Bytes> {
         self.msps().flat_map(Msp::tls_authorities)
     }

@@ -9,7 +9,7 @@ fn org(path: &str, config: &MspConfig) -> (String, MspConfig) {
 }
 
 #[test]
-fn one_msp_may_stand_in_several_groups_with_the_same_settings() {
+fn identical_msp_may_appear_in_several_groups() {
     let root = Issuer::root(&Spec::authority("root"), p256());
     let wire = config(&settings(&[&root], &[]));
     let orgs = [
@@ -70,12 +70,12 @@ fn an_identity_is_read_once_and_then_shared() {
 }
 
 #[test]
-fn the_cache_forgets_what_was_not_used_and_stays_bounded() {
+fn cache_evicts_unused_identities_and_stays_bounded() {
     let root = Issuer::root(&Spec::authority("root"), ed25519());
     let orgs = [org("/a", &config(&settings(&[&root], &[])))];
     let manager = MspManager::new(orgs, MspLevel::V3_0).unwrap();
     let pem = root.issue_pem(&Spec::leaf("user"), &ed25519());
-    // Header lines of PEM do not change the certificate, so they make new bytes for one identity.
+    // Text before the PEM block does not change the certificate, so it yields different bytes for the same identity.
     let variant = |number: usize| {
         let text = format!("{number}\n{}", str::from_utf8(&pem).unwrap());
         serialized(text.into())
@@ -96,7 +96,7 @@ fn the_cache_forgets_what_was_not_used_and_stays_bounded() {
 }
 
 #[test]
-fn as_many_as_a_generation_are_all_remembered_in_any_order() {
+fn full_generation_is_cached_in_any_order() {
     let root = Issuer::root(&Spec::authority("root"), ed25519());
     let orgs = [org("/a", &config(&settings(&[&root], &[])))];
     let manager = MspManager::new(orgs, MspLevel::V3_0).unwrap();

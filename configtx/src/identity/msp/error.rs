@@ -1,11 +1,11 @@
-//! What can be wrong with an MSP and with an identity.
+//! MSP and identity errors.
 
 use crate::identity::certificate::CertificateError;
 use crate::identity::chain::ChainError;
 use crate::identity::idemix::IdemixError;
 use crate::identity::key::KeyAlgorithm;
 
-/// Why settings make no MSP.
+/// An error from setting up an MSP.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MspError {
     /// An unknown type, or an Idemix definition that was given to [`Msp::new`](super::Msp::new).
@@ -25,17 +25,17 @@ pub enum MspError {
     IdentityHash { msp_id: String, found: String },
     #[error("msp {msp_id}: no root certificate")]
     NoRoot { msp_id: String },
-    /// A certificate does not read.
+    /// A certificate cannot be parsed.
     #[error("msp {msp_id}: entry {entry} of {list}: {source}")]
     Certificate {
         msp_id: String,
         /// Field of the settings.
         list: &'static str,
-        /// Its place in the field, from 0.
+        /// Zero-based index in the field.
         entry: usize,
         source: CertificateError,
     },
-    /// A certificate of the settings has not exactly one chain to a root.
+    /// A certificate in the settings does not have exactly one chain to a root.
     #[error("msp {msp_id}: {list}: {source}")]
     Chain {
         msp_id: String,
@@ -43,14 +43,14 @@ pub enum MspError {
         list: &'static str,
         source: ChainError,
     },
-    /// A revocation list does not read.
+    /// A revocation list cannot be parsed.
     #[error("msp {msp_id}: entry {entry} of revocation_list is neither PEM nor DER")]
     RevocationList {
         msp_id: String,
-        /// Its place, from 0.
+        /// Zero-based index in the field.
         entry: usize,
     },
-    /// A certificate listed as authority breaks a rule.
+    /// A certificate listed as a CA is invalid.
     #[error("msp {msp_id}: {list}: authority {subject} {fault}")]
     Authority {
         msp_id: String,
@@ -59,13 +59,15 @@ pub enum MspError {
         subject: String,
         fault: AuthorityFault,
     },
-    /// An organizational unit names a certificate that is no root or intermediate of the MSP.
-    #[error("msp {msp_id}: organizational unit {unit:?} names a certifier that is no root or intermediate")]
+    /// An organizational unit names a certificate that is not a root or intermediate of the MSP.
+    #[error(
+        "msp {msp_id}: organizational unit {unit:?} names a certifier that is not a root or intermediate CA"
+    )]
     Certifier { msp_id: String, unit: String },
     /// Below level 1.4.3 node OUs need both a client and a peer unit.
     #[error("msp {msp_id}: node OUs without a client and a peer unit")]
     NodeOus { msp_id: String },
-    /// There can be no admin.
+    /// The MSP cannot have any admin.
     #[error("msp {msp_id}: no admin certificate and no admin node OU")]
     NoAdmin { msp_id: String },
     /// An admin certificate is not valid.
@@ -76,40 +78,35 @@ pub enum MspError {
     AdminUnit { msp_id: String, subject: String },
 }
 
-/// What is wrong with an authority.
+/// A fault in a CA certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorityFault {
-    /// basicConstraints does not say CA.
-    #[error("is no authority")]
+    /// basicConstraints does not set CA.
+    #[error("is not a CA")]
     NotAuthority,
     #[error("has no subject key identifier")]
     NoKeyId,
-    /// It is revoked, or may be.
+    /// The certificate is revoked, or may be.
     #[error("is not usable: {0}")]
     Revocation(BrokenRule),
 }
 
-/// Why an identity cannot be read or is not valid.
+/// An error from parsing or validating an identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// The bytes are no `SerializedIdentity`.
-    #[error("creator is no serialized identity")]
+    /// The bytes are not a `SerializedIdentity`.
+    #[error("creator is not a serialized identity")]
     Malformed,
     /// No organisation of the channel has this MSP ID.
     #[error("msp {msp_id:?} is not known")]
     UnknownMsp {
-        /// As the identity gives it.
+        /// The MSP ID that the identity claims.
         msp_id: String,
     },
-    /// The identity is of another MSP than the one asked.
-    #[error("identity is of msp {found}, not {expected}")]
-    OtherMsp {
-        /// The MSP that was asked.
-        expected: String,
-        /// As the identity gives it.
-        found: String,
-    },
-    /// The certificate does not read.
+    /// The identity belongs to a different MSP.
+    #[error("identity belongs to msp {found}, not {expected}")]
+    OtherMsp { expected: String, found: String },
+    /// The certificate cannot be parsed.
     #[error("certificate of an identity of msp {msp_id}: {source}")]
     Certificate {
         msp_id: String,
@@ -121,7 +118,7 @@ pub enum IdentityError {
     /// An identity of an Idemix MSP is malformed, invalid or not usable here.
     #[error("msp {msp_id}: {source}")]
     Idemix { msp_id: String, source: IdemixError },
-    /// A rule of validity is broken.
+    /// The certificate violates a validity rule.
     #[error("msp {msp_id}, certificate {subject}: {rule}")]
     Invalid {
         msp_id: String,
@@ -130,20 +127,20 @@ pub enum IdentityError {
     },
 }
 
-/// What an identity certificate may not do (`docs/spec/rules.md` §10.2).
+/// A validity rule that an identity certificate violates (`docs/spec/rules.md` §10.2).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokenRule {
     /// RSA, or Ed25519 below level 3.0.
     #[error("identities may not have a {0:?} key on this channel")]
     KeyAlgorithm(KeyAlgorithm),
     /// CA = true.
-    #[error("an authority cannot be an identity")]
+    #[error("a CA certificate cannot be an identity")]
     Authority,
-    /// It is itself a root.
+    /// The certificate is itself a root.
     #[error("a root cannot be an identity")]
     NoIssuer,
-    /// Its issuer has other authorities below it.
-    #[error("issuer {issuer} has authorities below it and may not issue identities")]
+    /// The issuer has subordinate CAs.
+    #[error("issuer {issuer} has subordinate CAs and may not issue identities")]
     InnerIssuer {
         /// Subject of the issuer.
         issuer: String,
@@ -157,10 +154,10 @@ pub enum BrokenRule {
     /// None of the MSP's organizational unit identifiers matches.
     #[error("none of the msp's organizational units, under its certifier, is among {units:?}")]
     Unit {
-        /// What the certificate has.
+        /// The certificate's organizational units.
         units: Vec<String>,
     },
-    /// A node OU names another CA than the one that issued.
+    /// A node OU names a CA other than the issuer.
     #[error("node OU {unit:?} belongs to another certifier")]
     NodeOuCertifier { unit: String },
     /// Not exactly one node OU.

@@ -1,8 +1,8 @@
 //! One organisation's MSP, which validates its identities.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `error` | what can be wrong |
+//! | `error` | error types |
 //! | `setup` | from settings to a checked [`Msp`] (`docs/spec/rules.md` §10.1) |
 //! | `units` | organizational units that an identity must have |
 //! | `validity` | validates identities, and finds their roles (`docs/spec/rules.md` §10.2) |
@@ -31,7 +31,7 @@ pub use error::{AuthorityFault, BrokenRule, IdentityError, MspError};
 pub(crate) use units::NodeRole;
 pub(crate) use validity::IdentityStatus;
 
-/// Which rules an MSP follows; the channel's capabilities decide (`docs/spec/rules.md` §10).
+/// The rules that an MSP follows, as determined by the channel's capabilities (`docs/spec/rules.md` §10).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MspLevel {
     /// No channel capability.
@@ -56,13 +56,13 @@ struct Inner {
     hash_family: HashFamily,
     identity_hash: &'static digest::Algorithm,
     authorities: Pool,
-    /// Authorities above another one: they may not issue identities.
+    /// CAs with subordinate CAs, which may not issue identities.
     not_issuing: Vec<Arc<Certificate>>,
     revocation_lists: Vec<RevocationList>,
     /// Admin certificates by their DER.
     admins: Vec<Bytes>,
     unit_identifiers: UnitIdentifiers,
-    /// `None` when off.
+    /// `None` if node OUs are disabled.
     node_ous: Option<NodeOus>,
     tls_roots: Vec<Arc<Certificate>>,
     tls_intermediates: Vec<Arc<Certificate>>,
@@ -106,13 +106,13 @@ impl Msp {
         &self.0.tls_intermediates
     }
 
-    /// Its TLS authorities in DER: those that vouch for the servers and clients of its organisation.
+    /// The organisation's TLS CAs in DER, which issue its server and client certificates.
     pub fn tls_authorities(&self) -> impl Iterator<Item = &Bytes> {
         let certificates = self.tls_roots().iter().chain(self.tls_intermediates());
         certificates.map(|certificate| certificate.der())
     }
 
-    /// Its parts that others must be able to read.
+    /// The DER objects in the MSP that other nodes must be able to parse.
     pub(crate) fn parts(&self) -> impl Iterator<Item = DerObject<'_>> {
         let Inner { authorities, .. } = &*self.0;
         let lists = [
@@ -145,8 +145,8 @@ impl Msp {
         self.identity(&identity.id_bytes)
     }
 
-    /// Makes an identity of this MSP from a certificate in PEM. One signed with ECDSA needs its chain here
-    /// already, for the low-S rewriting (`docs/spec/rules.md` §9).
+    /// Creates an identity of this MSP from a PEM certificate. For an ECDSA-signed certificate this already builds the
+    /// chain, which low-S normalization needs (`docs/spec/rules.md` §9).
     pub(crate) fn identity(&self, pem: &[u8]) -> Result<Identity, IdentityError> {
         let msp_id = || self.name().to_owned();
         let certificate = Certificate::from_pem(pem).map_err(|source| IdentityError::Certificate {
@@ -177,8 +177,8 @@ pub(crate) fn decode(serialized: &[u8]) -> Result<SerializedIdentity, IdentityEr
     prost::Message::decode(serialized).map_err(|_| IdentityError::Malformed)
 }
 
-/// Brings the signature of an ECDSA-signed certificate to low `s`, for which its issuer must be found. Gives
-/// the chain that was found on the way, already with the rewritten leaf.
+/// Normalizes the signature of an ECDSA-signed certificate to low S, which requires finding its issuer. Also returns
+/// the chain that was found, with the normalized leaf.
 fn normalize(
     certificate: Arc<Certificate>,
     authorities: &Pool,

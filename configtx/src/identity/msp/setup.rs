@@ -1,4 +1,4 @@
-//! From settings to a checked MSP: the steps of `docs/spec/rules.md` §10.1, in their order.
+//! Builds a validated MSP from its settings, following the steps of `docs/spec/rules.md` §10.1 in order.
 
 use std::sync::Arc;
 
@@ -71,8 +71,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Reads roots and intermediates twice over: first as they are, so that issuers are found, then with low
-    /// `s`, as everything else sees them.
+    /// Processes roots and intermediates in two passes: first unchanged, to find their issuers, then normalized to low
+    /// S for all other uses.
     fn set_authorities(&mut self, settings: &FabricMspConfig) -> Result<(), MspError> {
         if settings.root_certs.is_empty() {
             return Err(MspError::NoRoot {
@@ -129,7 +129,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Every authority is one, and those above an intermediate are remembered as inner.
+    /// Validates every CA, and records those that have a subordinate CA.
     fn check_authorities(&mut self) -> Result<(), MspError> {
         for root in self.authorities.roots() {
             self.check_authority("root_certs", root, &self.authorities)?;
@@ -193,7 +193,7 @@ impl Inner {
         Ok(())
     }
 
-    /// The chain identifier that certificates issued by the named authority have.
+    /// Returns the chain identifier of certificates issued by the named CA.
     fn certifier(&self, identifier: &FabricOuIdentifier) -> Result<Vec<u8>, MspError> {
         let list = "organizational units";
         let unknown = || MspError::Certifier {
@@ -210,7 +210,7 @@ impl Inner {
         }
         let chain = self.authorities.unique_chain(&certificate);
         let chain = chain.map_err(|source| self.chain_error(list, source))?;
-        // An inner authority issues no identities, so it never matches.
+        // A CA with subordinates issues no identities, so it never matches.
         if self.not_issuing.contains(&certificate) {
             Err(unknown())
         } else {
@@ -284,7 +284,8 @@ impl Inner {
         Ok(())
     }
 
-    /// With node OUs on a unit is enough; otherwise, and below level 1.4.3, the certificate must be valid.
+    /// With node OUs enabled, the right unit is sufficient. Otherwise, and below level 1.4.3, the certificate must be
+    /// valid.
     fn check_admin(&self, admin: &Arc<Certificate>) -> Result<(), MspError> {
         let status = self.judge(admin, None);
         let by_unit = self.node_ous.is_some();

@@ -1,4 +1,4 @@
-//! Organizational units: those that an MSP requires, and those that stand for roles.
+//! The organizational units that an MSP requires, and node OUs, which map to roles.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ impl NodeRoles {
     }
 }
 
-/// The node OUs of an MSP that has them on.
+/// The node OUs of an MSP that enables them.
 #[derive(Debug, Default)]
 pub(super) struct NodeOus {
     units: [Option<NodeOu>; 4],
@@ -54,13 +54,13 @@ impl NodeOus {
         self.units.iter().all(Option::is_none)
     }
 
-    /// The roles whose unit is among `units`; certifiers are not looked at.
+    /// Returns the roles whose unit is among `units`, ignoring certifiers.
     pub(super) fn roles(&self, units: &[String]) -> NodeRoles {
         let named = |ou: &Option<NodeOu>| ou.as_ref().is_some_and(|ou| units.contains(&ou.unit));
         NodeRoles(self.units.each_ref().map(named))
     }
 
-    /// Exactly one of `units` is a node OU, and of the right certifier.
+    /// Checks that exactly one of `units` is a node OU, and that its certifier matches.
     pub(super) fn check(&self, units: &[String], certifier: &[u8]) -> Result<(), BrokenRule> {
         let mut found = 0;
         for unit in units {
@@ -85,7 +85,7 @@ impl NodeOus {
     }
 }
 
-/// `organizational_unit_identifiers`: a unit and the chain identifiers it counts under.
+/// `organizational_unit_identifiers`: maps each unit to the chain identifiers under which it is accepted.
 #[derive(Debug, Default)]
 pub(super) struct UnitIdentifiers(BTreeMap<String, Vec<Vec<u8>>>);
 
@@ -94,7 +94,7 @@ impl UnitIdentifiers {
         self.0.entry(unit.to_owned()).or_default().push(certifier);
     }
 
-    /// At least one of `units` counts under `certifier`, unless none is asked for.
+    /// Checks that at least one of `units` is accepted under `certifier`, unless the MSP requires no unit.
     pub(super) fn check(&self, units: &[String], certifier: &[u8]) -> Result<(), BrokenRule> {
         let counts = |unit: &String| {
             self.0

@@ -10,25 +10,25 @@ use crate::identity::certificate::{Certificate, is_identity_key};
 use crate::identity::chain::Chain;
 use crate::identity::revocation::{self, Verdict};
 
-/// The result for one identity.
+/// The validation result for one identity.
 pub(crate) struct IdentityStatus {
     pub(crate) validity: Result<(), IdentityError>,
     pub(crate) is_listed_admin: bool,
-    /// Hash over the authorities above it; `None` without a chain.
+    /// Hash of the CAs in the identity's chain. `None` if there is no chain.
     pub(crate) chain_identifier: Option<Vec<u8>>,
-    /// By its units alone; empty without a chain or when node OUs are off.
+    /// Roles derived from the units alone. Empty if there is no chain or node OUs are disabled.
     roles: NodeRoles,
 }
 
 impl IdentityStatus {
-    /// True when the identity carries the unit of `role`; does not say that it is valid.
+    /// Returns true if the identity has the unit of `role`, whether or not it is valid.
     pub(crate) fn has_role(&self, role: NodeRole) -> bool {
         self.roles.contains(role)
     }
 }
 
 impl Msp {
-    /// Validates an identity of this MSP; `known` is its chain, if that was needed before.
+    /// Validates an identity of this MSP. `known` is its chain, if already built.
     pub(crate) fn judge(&self, certificate: &Arc<Certificate>, known: Option<&Chain>) -> IdentityStatus {
         self.0.judge(certificate, known)
     }
@@ -60,7 +60,7 @@ impl Inner {
         }
     }
 
-    /// The chain of an identity: it is no authority, and its issuer has none below it.
+    /// Returns the chain of an identity. The certificate must not be a CA, and its issuer must have no subordinate CAs.
     fn identity_chain(
         &self,
         certificate: &Arc<Certificate>,
@@ -89,7 +89,7 @@ impl Inner {
         Ok(chain)
     }
 
-    /// The rules beyond the chain.
+    /// Checks the rules other than chain building.
     fn check(&self, certificate: &Certificate, chain: &Chain, certifier: &[u8]) -> Result<(), BrokenRule> {
         let algorithm = certificate.public_key().algorithm();
         if !is_identity_key(algorithm, self.level >= MspLevel::V3_0) {
@@ -103,7 +103,7 @@ impl Inner {
             .map_or(Ok(()), |ous| ous.check(units, certifier))
     }
 
-    /// Looks the first certificate of `chain` up in the lists of the second; a root alone is not looked up.
+    /// Checks the first certificate of `chain` against its issuer's revocation lists. A lone root is not checked.
     pub(super) fn check_revocation(&self, chain: &Chain) -> Result<(), BrokenRule> {
         let [certificate, issuer, ..] = chain.as_slice() else {
             return Ok(());
@@ -115,7 +115,7 @@ impl Inner {
         }
     }
 
-    /// Hash over the DER of these authorities, issuer first, root last.
+    /// Hashes the DER of these CAs, from the issuer to the root.
     pub(super) fn chain_identifier(&self, authorities: &[Arc<Certificate>]) -> Vec<u8> {
         let mut hash = digest::Context::new(self.identity_hash);
         for authority in authorities {

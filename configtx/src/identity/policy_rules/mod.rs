@@ -9,24 +9,24 @@ use x509_parser::extensions::{CertificatePolicies, InhibitAnyPolicy, PolicyConst
 
 use super::chain::Chain;
 
-/// The policy that stands for all, as the content of its identifier.
+/// The encoded identifier of `anyPolicy`.
 const ANY: &[u8] = &[0x55, 0x1d, 0x20, 0];
 
 type Policy = Box<[u8]>;
 
-/// What a certificate says about policies.
+/// The policy extensions of a certificate.
 #[derive(Debug, Default)]
 pub(crate) struct PolicyRules {
     policies: BTreeSet<Policy>,
-    /// Policies of the issuer, and what the subject calls each.
+    /// Pairs of issuer domain policy and subject domain policy.
     mappings: Vec<(Policy, Policy)>,
-    /// So many certificates below, none may be without a policy.
+    /// Number of further certificates after which an explicit policy is required.
     explicit_after: Option<u32>,
-    /// So many certificates below, mappings end the policies that they name.
+    /// Number of further certificates after which a mapping removes the policy that it names.
     no_mapping_after: Option<u32>,
-    /// So many certificates below, the policy for all counts no more.
+    /// Number of further certificates after which `anyPolicy` no longer matches.
     no_any_after: Option<u32>,
-    /// One of the extensions that state rules is critical.
+    /// Whether any extension that constrains policies is critical.
     pub(crate) insists: bool,
 }
 
@@ -55,7 +55,7 @@ impl PolicyRules {
         self.no_any_after = Some(found.skip_certs);
     }
 
-    /// The policies that go on from those above.
+    /// Returns the policies from `above` that remain valid at this certificate.
     fn go_on(&self, above: &ValidPolicies, any_counts: bool) -> ValidPolicies {
         let goes_on =
             |policy: &Policy| above.0.contains_key(ANY) || above.continued().any(|one| one == policy);
@@ -76,7 +76,7 @@ impl PolicyRules {
         valid
     }
 
-    /// Renames policies for the certificates below; false for a mapping that must not be.
+    /// Applies the policy mappings for subsequent certificates. Returns false if a mapping is illegal.
     fn rename(&self, valid: &mut ValidPolicies, may_map: bool) -> bool {
         if !may_map {
             for (issuer, _) in &self.mappings {
@@ -100,7 +100,7 @@ impl PolicyRules {
     }
 }
 
-/// The policies that hold down to some certificate, each with the names under which it may go on.
+/// The policies that are valid down to a certificate, each with the policies that may continue it.
 struct ValidPolicies(BTreeMap<Policy, BTreeSet<Policy>>);
 
 impl ValidPolicies {
@@ -116,7 +116,7 @@ pub(crate) fn hold(chain: &Chain) -> bool {
 }
 
 fn hold_strictly(chain: &Chain) -> bool {
-    // What the root says about policies does not count.
+    // The root's policy extensions are ignored.
     let Some((_, [leaf, authorities @ ..])) = chain.split_last() else {
         return true;
     };

@@ -36,7 +36,7 @@ fn no_any_after(count: u8) -> Extension {
     (54, true, vec![INTEGER, 1, count])
 }
 
-/// Whether policies hold along root, these authorities and this leaf.
+/// Returns whether the policies are valid along a chain of a root, these CAs and this leaf.
 fn chain_holds(authorities: &[Vec<Extension>], leaf: Vec<Extension>) -> bool {
     let root = Issuer::root(&Spec::authority("root"), p256());
     let mut chain = vec![root.der.clone()];
@@ -59,7 +59,7 @@ fn chain_holds(authorities: &[Vec<Extension>], leaf: Vec<Extension>) -> bool {
 }
 
 #[test]
-fn a_policy_must_reach_the_leaf_where_one_is_asked_for() {
+fn required_policy_must_reach_the_leaf() {
     let authority = || vec![policies(&[ONE]), explicit_after(0)];
     assert!(chain_holds(&[authority()], vec![policies(&[ONE])]));
     assert!(!chain_holds(&[authority()], vec![policies(&[TWO])]));
@@ -72,14 +72,14 @@ fn a_policy_must_reach_the_leaf_where_one_is_asked_for() {
 }
 
 #[test]
-fn nobody_looks_where_no_certificate_insists() {
+fn policies_are_ignored_without_critical_constraint() {
     let mut constraint = explicit_after(0);
     constraint.1 = false;
     assert!(chain_holds(&[vec![policies(&[ONE]), constraint]], vec![]));
 }
 
 #[test]
-fn a_policy_goes_on_under_the_name_it_is_mapped_to() {
+fn mapped_policy_continues_under_new_name() {
     let top = || vec![policies(&[ONE]), explicit_after(0), mapping(ONE, TWO)];
     assert!(chain_holds(&[top()], vec![policies(&[TWO])]));
     assert!(!chain_holds(&[top()], vec![policies(&[ONE])]));
@@ -91,7 +91,7 @@ fn a_policy_goes_on_under_the_name_it_is_mapped_to() {
 }
 
 #[test]
-fn the_policy_for_all_counts_until_it_is_inhibited() {
+fn any_policy_matches_until_inhibited() {
     let authority = |after| vec![policies(&[ONE]), no_any_after(after), explicit_after(0)];
     assert!(chain_holds(&[authority(1)], vec![policies(&[ANY])]));
     assert!(!chain_holds(&[authority(0)], vec![policies(&[ANY])]));

@@ -14,13 +14,13 @@ use protos::wire::common::{
 use super::msp::{MspLevel, NodeRole};
 use super::{AnyIdentity, Certificate, IdemixIdentity, Identity};
 
-/// Deepest nesting of combined principals; deeper ones are never satisfied. Each level is a message of its
-/// own, so no decoder's limit bounds it, and reading them takes stack.
+/// Maximum nesting of combined principals. Deeper ones are never satisfied. Each level is a separately encoded message,
+/// so the decoder's recursion limit does not apply, and each level uses stack space.
 const COMBINED_DEPTH_MAX: usize = 64;
 
 /// A principal, decoded once.
 ///
-/// A malformed or unknown principal is no error, but is never satisfied.
+/// A malformed or unknown principal is not an error, but is never satisfied.
 #[derive(Debug)]
 pub struct Principal(Kind);
 
@@ -53,7 +53,7 @@ enum Kind {
 }
 
 impl Principal {
-    /// Decodes `principal`; `read` reads the identity in one that names a certificate.
+    /// Decodes `principal`. `read` parses the identity in an identity principal.
     pub(crate) fn new(principal: &MspPrincipal, read: &ReadIdentity<'_>) -> Self {
         Self::nested(principal, read, 0)
     }

@@ -113,7 +113,7 @@ fn another_msp_or_role_number_is_never_satisfied() {
 }
 
 #[test]
-fn a_listed_admin_is_admin_without_any_further_look() {
+fn listed_admin_needs_no_further_validation() {
     let spec = Spec {
         serial: 7,
         ..Spec::leaf("admin")
@@ -124,7 +124,7 @@ fn a_listed_admin_is_admin_without_any_further_look() {
         revocation_list: vec![root.revocation_list(&[7], &root.key, Some(root)).into()],
         ..settings
     });
-    // ECDSA signatures differ from one issue to the next, so the listed bytes are fetched from the settings.
+    // ECDSA signatures differ on every issuance, so take the listed bytes from the settings.
     let listed = world.manager.msp("Org").unwrap().listed_admin(0);
     let pem = crate::identity::testing::certificate_pem(&listed);
     let admin = world.manager.identity(&serialized(pem)).unwrap();
@@ -149,7 +149,7 @@ fn without_node_ous_there_are_members_and_listed_admins_only() {
 }
 
 #[test]
-fn below_1_4_3_units_make_no_admins_and_no_orderers() {
+fn admin_and_orderer_units_need_level_1_4_3() {
     let world = World::new(MspLevel::V1_3, |_, settings| settings);
     assert!(world.roles(&world.identity(&["admin"])).is_empty());
     assert!(world.roles(&world.identity(&["orderer"])).is_empty());
@@ -190,7 +190,7 @@ fn combinations_nest_up_to_a_bound() {
 }
 
 #[test]
-fn an_identity_principal_wants_the_same_certificate_and_a_valid_one() {
+fn identity_principal_requires_same_valid_certificate() {
     let world = World::usual();
     let pem = world.root.issue_pem(&Spec::leaf("user"), &p256());
     let spec = Spec {
@@ -212,7 +212,7 @@ fn an_identity_principal_wants_the_same_certificate_and_a_valid_one() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_a_principal_or_one_that_nobody_satisfies(
+    fn arbitrary_principal_bytes_never_panic(
         principal_classification in -1..7_i32,
         bytes in proptest::collection::vec(any::<u8>(), 0..60),
     ) {

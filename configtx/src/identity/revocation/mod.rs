@@ -12,8 +12,8 @@ use super::signature_algorithm::SignatureAlgorithm;
 
 const PEM_BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
 
-/// What a list holds that decides anything. Its times do not: revocation counts from the moment the list is
-/// in the configuration (`docs/spec/rules.md` §10.2).
+/// The relevant parts of a revocation list. Its dates are ignored: a revocation applies as soon as the list is in the
+/// configuration (`docs/spec/rules.md` §10.2).
 #[derive(Debug)]
 pub(crate) struct RevocationList {
     /// `None` if the list has none; then no identity of the MSP is valid.
@@ -24,12 +24,12 @@ pub(crate) struct RevocationList {
     signature: Box<[u8]>,
 }
 
-/// What the lists of an MSP say about a certificate.
+/// The revocation status of a certificate according to an MSP's lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Unlisted,
     Revoked,
-    /// A list does not name its authority, so it cannot be told.
+    /// A list does not identify its CA, so the status cannot be determined.
     Unknown,
 }
 
@@ -53,7 +53,7 @@ impl RevocationList {
                 let ParsedExtension::AuthorityKeyIdentifier(id) = extension.parsed_extension() else {
                     return None;
                 };
-                // An identifier without a key id matches no authority.
+                // An identifier without a key ID matches no CA.
                 Some(
                     id.key_identifier
                         .as_ref()
@@ -79,8 +79,8 @@ impl RevocationList {
     }
 }
 
-/// Looks `certificate`, issued by `issuer`, up in `lists`, in order. A list of the issuer's that someone else
-/// signed is passed over.
+/// Searches `lists` in order for `certificate`, issued by `issuer`. Skips lists that name the issuer but are signed by
+/// another key.
 pub(crate) fn look_up(lists: &[RevocationList], certificate: &Certificate, issuer: &Certificate) -> Verdict {
     for list in lists {
         let Some(authority) = &list.authority_key_id else {

@@ -4,7 +4,7 @@ use super::*;
 use crate::identity::testing::{Issuer, Spec, ed25519, p256};
 
 #[test]
-fn lists_read_as_der_and_as_pem_of_their_own_label() {
+fn lists_parse_from_der_and_crl_pem() {
     let root = Issuer::root(&Spec::authority("root"), p256());
     let der = root.revocation_list(&[7], &root.key, Some(&root));
     assert!(RevocationList::read(&der).is_some());
@@ -14,14 +14,14 @@ fn lists_read_as_der_and_as_pem_of_their_own_label() {
 }
 
 #[test]
-fn a_list_names_serials_whatever_zeros_they_begin_with() {
+fn leading_zeros_in_serials_are_ignored() {
     assert_eq!(trimmed(&[0, 0x80]), [0x80]);
     assert!(trimmed(&[0]).is_empty());
 }
 
 proptest! {
     #[test]
-    fn any_bytes_are_a_list_or_refused(
+    fn arbitrary_list_bytes_never_panic(
         bytes in proptest::collection::vec(any::<u8>(), 0..200),
         place in any::<proptest::sample::Index>(),
         flip in 1..=255_u8,

@@ -1,4 +1,4 @@
-//! Signatures inside certificates and revocation lists: which algorithm, and does it verify.
+//! Identifies and verifies the signatures of certificates and revocation lists.
 //!
 //! ECDSA on every curve, Ed25519, RSA with PKCS#1 v1.5 or PSS, over SHA-256, SHA-384 or SHA-512. SHA-1 and
 //! MD5 never verify (`docs/spec/rules.md` §10.2). Unlike message signatures these may have high `s` and must
@@ -118,7 +118,8 @@ impl Hash {
     }
 }
 
-/// The hash of PSS parameters, which must be the usual ones: MGF1 over the same hash, a salt of its length.
+/// Returns the hash in PSS parameters. They must be standard: MGF1 with the same hash, and a salt as long as the
+/// digest.
 fn pss_hash(parameters: &[u8]) -> Option<Hash> {
     let mut fields = Reader::new(parameters);
     let mut tagged = |tag: u8| fields.read(tag).map(Reader::new);

@@ -31,7 +31,7 @@ fn certificates_may_be_signed_over_longer_hashes() {
 }
 
 #[test]
-fn certificate_signatures_may_have_high_s_but_nothing_behind_them() {
+fn high_s_is_accepted_but_trailing_bytes_are_not() {
     for curve in [Curve::P224, Curve::P256, Curve::P384, Curve::P521] {
         let key = ecdsa(curve);
         let algorithm = SignatureAlgorithm::Ecdsa(Some(Hash::Sha256));
@@ -47,7 +47,7 @@ fn certificate_signatures_may_have_high_s_but_nothing_behind_them() {
 }
 
 #[test]
-fn algorithm_and_key_must_fit() {
+fn algorithm_and_key_must_match() {
     let (ed, ec) = (ed25519(), ecdsa(Curve::P256));
     let signature = ed.signer().sign(b"tbs");
     assert!(SignatureAlgorithm::Ed25519.verify(ed.signer().public_key(), b"tbs", &signature));

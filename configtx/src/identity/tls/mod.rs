@@ -1,4 +1,4 @@
-//! TLS certificates of consenters against the TLS authorities of organisations.
+//! Validates the TLS certificates of consenters against the TLS CAs of organisations.
 
 mod shown;
 
@@ -14,24 +14,24 @@ use super::msp::Msp;
 #[derive(Debug, Default)]
 pub struct TlsAuthorities(Pool);
 
-/// Why a TLS certificate is refused.
+/// An error from validating a TLS certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsCertificateError {
     #[error("TLS certificate: {0}")]
     Certificate(#[from] CertificateError),
-    /// It has expired. Its chain was not looked at.
+    /// The certificate has expired. Its chain was not checked.
     #[error("TLS certificate {subject} has expired")]
     Expired { subject: String },
-    /// It is not valid yet. Its chain was not looked at.
+    /// The certificate is not yet valid. Its chain was not checked.
     #[error("TLS certificate {subject} is not yet valid")]
     NotYetValid { subject: String },
-    /// It has no chain to a root, or none for a TLS client or server.
+    /// The certificate has no chain to a root that allows TLS client or server use.
     #[error("TLS certificate: {0}")]
     Chain(ChainError),
 }
 
 impl TlsCertificateError {
-    /// True when only the certificate's own dates are wrong, which is forgiven to consenters that are not new
+    /// Returns true if only the certificate's own validity period is wrong, which is tolerated for existing consenters
     /// (`docs/spec/rules.md` §8.3).
     pub fn is_validity(&self) -> bool {
         matches!(self, Self::Expired { .. } | Self::NotYetValid { .. })
@@ -53,7 +53,7 @@ impl TlsAuthorities {
         Self(pool)
     }
 
-    /// Checks a PEM certificate: valid at `now`, with a chain that is, for a TLS client or server.
+    /// Checks that a PEM certificate and its chain are valid at `now` for a TLS client or server.
     pub fn check(&self, pem: &[u8], now: SystemTime) -> Result<Arc<Certificate>, TlsCertificateError> {
         let certificate = Arc::new(Certificate::from_pem(pem)?);
         let found = self.0.chains(

@@ -9,7 +9,7 @@ use crate::identity::chain::{Pool, ValidationTime};
 use crate::identity::extensions::Usage;
 
 impl TlsAuthorities {
-    /// Trusts these certificates, in DER, as roots. What does not read is left out.
+    /// Trusts these DER certificates as roots. Skips any that cannot be parsed.
     pub fn of_roots<'a>(roots: impl IntoIterator<Item = &'a [u8]>) -> Self {
         let mut pool = Pool::default();
         for root in roots.into_iter().filter_map(read) {
@@ -18,8 +18,8 @@ impl TlsAuthorities {
         Self(pool)
     }
 
-    /// Checks a certificate that was shown for `usage`, with those that were sent behind it, all in DER: it is valid at
-    /// `now`, and is a root itself or has a chain to one. It may be of any version.
+    /// Checks a DER certificate presented for `usage`, with the intermediates sent after it. The certificate must be
+    /// valid at `now`, and be a root or chain to one. Any X.509 version is accepted.
     pub fn check_shown<'a>(
         &self,
         certificate: &[u8],
@@ -29,8 +29,8 @@ impl TlsAuthorities {
     ) -> Result<(), TlsCertificateError> {
         let certificate = Arc::new(Certificate::from_der(certificate)?);
         let mut pool = self.0.clone();
-        // Old versions do not state whether a certificate may issue others. A trusted root of that kind may; one that a
-        // peer sends may not, or the owner of any certificate could issue more.
+        // Old X.509 versions do not state whether a certificate may issue others. A trusted root of such a version may.
+        // One sent by a peer may not, or the owner of any certificate could issue more.
         let issuers = behind.into_iter().filter_map(read);
         for issuer in issuers.filter(|issuer| issuer.is_authority()) {
             pool.add_intermediate(issuer);
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_that_is_a_root_itself_is_good_while_it_is_valid() {
+    fn trusted_root_is_accepted_while_valid() {
         let own = Issuer::root(&Spec::authority("node"), p256());
         let other = Issuer::root(&Spec::authority("node"), p256());
         let authorities = TlsAuthorities::of_roots([&own.der[..], b"nothing of the kind"]);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn intermediates_come_with_the_certificate_and_its_usage_counts() {
+    fn presented_intermediates_are_used_and_usage_is_checked() {
         let root = Issuer::root(&Spec::authority("root"), p256());
         let middle = root.issue_authority(&Spec::authority("middle"), p256());
         let leaf = Spec {
@@ -97,7 +97,7 @@ mod tests {
         ));
     }
 
-    /// As `openssl x509 -req` makes them without an extension file.
+    /// A certificate like those that `openssl x509 -req` creates without an extension file.
     fn version_1(name: &'static str) -> Spec {
         Spec {
             is_version_1: true,
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_of_version_1_needs_the_signature_of_an_authority_and_a_valid_date() {
+    fn version_1_certificate_needs_ca_signature_and_valid_dates() {
         let root = Issuer::root(&Spec::authority("root"), p256());
         let twin = Issuer::root(&Spec::authority("root"), p256());
         let authorities = TlsAuthorities::of_roots([&root.der[..]]);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_a_certificate_without_the_right_to_issue_vouches_for_nobody() {
+    fn non_ca_certificate_cannot_act_as_intermediate() {
         let root = Issuer::root(&Spec::authority("root"), p256());
         let authorities = TlsAuthorities::of_roots([&root.der[..]]);
         for member in [version_1("member"), Spec::leaf("member")] {

@@ -4,7 +4,7 @@ use super::*;
 use crate::identity::msp::MspLevel;
 use crate::identity::testing::{EKU_CLIENT, EKU_SERVER, Issuer, Spec, config, p256, settings};
 
-/// 2026-07-01, within the validity of everything the tests make unless they say otherwise.
+/// 2026-07-01, within the default validity period of test certificates.
 fn now() -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_hours(495_240)
 }
@@ -37,7 +37,7 @@ fn usual() -> World {
 }
 
 #[test]
-fn a_certificate_for_clients_or_servers_of_a_known_authority_passes() {
+fn client_or_server_certificate_of_known_ca_passes() {
     let world = usual();
     for usages in [vec![], vec![EKU_CLIENT], vec![EKU_SERVER]] {
         assert!(
@@ -61,7 +61,7 @@ fn a_certificate_for_clients_or_servers_of_a_known_authority_passes() {
 }
 
 #[test]
-fn only_the_dates_of_the_certificate_itself_are_told_apart() {
+fn only_leaf_dates_produce_validity_errors() {
     let world = usual();
     let past = Spec {
         end: "20260630000000Z",
@@ -88,7 +88,7 @@ fn only_the_dates_of_the_certificate_itself_are_told_apart() {
 }
 
 #[test]
-fn the_last_second_ends_where_it_begins() {
+fn validity_ends_at_start_of_last_second() {
     let world = usual();
     let pem = world.root.issue_pem(
         &Spec {
@@ -106,7 +106,7 @@ fn the_last_second_ends_where_it_begins() {
 }
 
 #[test]
-fn another_authority_of_the_same_name_is_unknown() {
+fn other_ca_with_same_name_is_unknown() {
     let stranger = Issuer::root(&Spec::authority("tls"), p256());
     let pem = stranger.issue_pem(&Spec::leaf("node"), &p256());
     let error = usual().authorities.check(&pem, now()).unwrap_err();

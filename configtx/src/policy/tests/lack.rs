@@ -36,7 +36,7 @@ fn a_refusal_says_why_an_identity_or_a_signature_does_not_count() {
     };
     for (signed, reason) in [
         (&changed, "the signature does not verify"),
-        (&unread, "creator is no serialized identity"),
+        (&unread, "creator is not a serialized identity"),
         (&world.signed_by("CLIENT"), "0 of its OUs name a role"),
         (&World::new().signed_by("client"), "signed by unknown authority"),
     ] {

@@ -1,4 +1,4 @@
-//! One test a rule; the module's tables in `docs/spec/rules.md` §10 in the same order.
+//! One test per rule, in the order of the tables in `docs/spec/rules.md` §10.
 
 use std::sync::Arc;
 
@@ -39,14 +39,14 @@ fn judge_key(msp: &Msp, issuer: &Issuer, spec: &Spec, key: &TestKey) -> Result<(
 fn broken(result: Result<(), IdentityError>) -> BrokenRule {
     match result {
         Err(IdentityError::Invalid { rule, .. }) => rule,
-        other => panic!("no broken rule but {other:?}"),
+        other => panic!("expected a rule violation, got {other:?}"),
     }
 }
 
 fn chain_fault(result: Result<(), IdentityError>) -> ChainError {
     match result {
         Err(IdentityError::Chain { source, .. }) => source,
-        other => panic!("no chain error but {other:?}"),
+        other => panic!("expected a chain error, got {other:?}"),
     }
 }
 
@@ -65,7 +65,7 @@ mod reading;
 
 proptest! {
     #[test]
-    fn any_settings_are_an_msp_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_settings_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let wire = MspConfig { r#type: 0, config: bytes.into() };
         let _ = Msp::new(&wire, MspLevel::V3_0);
     }

@@ -1,4 +1,4 @@
-//! From bytes to an identity.
+//! Tests of identity parsing.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn a_high_s_certificate_is_the_same_identity_as_its_low_s_form() {
 }
 
 #[test]
-fn an_ecdsa_signed_certificate_needs_its_chain_to_be_read_at_all() {
+fn parsing_ecdsa_signed_certificate_requires_its_chain() {
     let (root, other) = (root(), root());
     let msp = msp(&settings(&[&root], &[]));
     let stranger = msp.deserialize(&serialized(other.issue_pem(&Spec::leaf("user"), &p256())));
@@ -39,7 +39,7 @@ fn an_ecdsa_signed_certificate_needs_its_chain_to_be_read_at_all() {
 }
 
 #[test]
-fn the_msp_id_must_match_and_the_bytes_must_read() {
+fn wrong_msp_id_or_malformed_bytes_are_rejected() {
     let root = root();
     let msp = msp(&FabricMspConfig {
         name: "Other".to_owned(),

@@ -1,4 +1,4 @@
-//! From settings to an MSP.
+//! Tests of MSP setup.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn only_x509_msps_with_a_name_and_a_root_are_set_up() {
 }
 
 #[test]
-fn an_authority_must_be_one_and_have_a_key_id() {
+fn ca_needs_ca_flag_and_key_id() {
     let leaf = Issuer::root(
         &Spec {
             ca: None,
@@ -55,7 +55,7 @@ fn an_authority_must_be_one_and_have_a_key_id() {
 }
 
 #[test]
-fn an_expired_authority_is_fine() {
+fn expired_ca_is_accepted() {
     let spec = Spec {
         start: "20100101000000Z",
         end: "20110101000000Z",
@@ -65,7 +65,7 @@ fn an_expired_authority_is_fine() {
 }
 
 #[test]
-fn the_usage_rule_binds_authorities_too() {
+fn extended_usage_rule_applies_to_cas() {
     let with = |usage| Spec {
         extended_usage: vec![usage],
         ..Spec::authority("root")
@@ -125,7 +125,7 @@ fn a_revoked_intermediate_is_refused() {
 }
 
 #[test]
-fn tls_authorities_are_held_to_the_same_rules() {
+fn tls_cas_follow_the_same_rules() {
     let root = root();
     let with = |tls_roots: Vec<Bytes>, tls_intermediates: Vec<Bytes>| FabricMspConfig {
         tls_root_certs: tls_roots,
@@ -158,7 +158,7 @@ fn node_ous_below_1_4_3_need_client_and_peer() {
 }
 
 #[test]
-fn a_node_ou_may_not_name_an_authority_that_issues_nothing() {
+fn node_ou_cannot_name_non_issuing_ca() {
     let root = root();
     let mid = root.issue_authority(&Spec::authority("mid"), p256());
     let low = mid.issue_authority(&Spec::authority("low"), p256());
@@ -177,7 +177,7 @@ fn a_node_ou_may_not_name_an_authority_that_issues_nothing() {
 }
 
 #[test]
-fn an_admin_must_chain_but_not_to_an_inner_authority() {
+fn admin_must_chain_to_an_issuing_ca() {
     let root = root();
     let mid = root.issue_authority(&Spec::authority("mid"), p256());
     let admin = Spec {

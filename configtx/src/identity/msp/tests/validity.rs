@@ -1,4 +1,4 @@
-//! Which identities are valid.
+//! Tests of identity validation.
 
 use super::*;
 
@@ -34,7 +34,7 @@ fn rsa_keys_are_never_identities_and_ed25519_ones_only_at_level_3() {
 }
 
 #[test]
-fn an_authority_is_no_identity() {
+fn ca_certificate_is_not_a_valid_identity() {
     let root = root();
     let msp = msp(&settings(&[&root], &[]));
     let own = msp.deserialize(&serialized(root.pem())).unwrap();
@@ -61,7 +61,7 @@ fn a_root_above_an_intermediate_issues_no_identities() {
 }
 
 #[test]
-fn only_the_second_after_the_start_counts() {
+fn chain_is_validated_one_second_after_leaf_start() {
     let root = Issuer::root(
         &Spec {
             end: "20270101000000Z",
@@ -98,7 +98,7 @@ fn only_the_second_after_the_start_counts() {
 }
 
 #[test]
-fn two_chains_are_one_too_many() {
+fn ambiguous_chain_is_rejected() {
     let key = p256();
     let pkcs8 = crate::identity::testing::ecdsa_pkcs8(crate::identity::ecdsa::Curve::P256);
     let same_key = || TestKey::Signer(crate::identity::Signer::from_der(&pkcs8).unwrap());
@@ -160,7 +160,7 @@ fn an_unknown_critical_extension_invalidates() {
 }
 
 #[test]
-fn name_constraints_bind_alternative_names_and_hosts_without_them() {
+fn name_constraints_apply_to_alternative_and_common_names() {
     let spec = Spec {
         permitted_dns: vec!["example.com"],
         ..Spec::authority("root")
@@ -193,7 +193,7 @@ fn name_constraints_bind_alternative_names_and_hosts_without_them() {
 }
 
 #[test]
-fn path_lengths_hold() {
+fn path_length_limits_are_enforced() {
     let root = Issuer::root(
         &Spec {
             path_length: Some(0),
@@ -206,7 +206,7 @@ fn path_lengths_hold() {
         Ok(())
     );
     let mid = root.issue_authority(&Spec::authority("mid"), p256());
-    // The intermediate itself is one step below the root and so within bounds; what it issues is not.
+    // The intermediate is one step below the root and within the limit, but the certificates it issues are not.
     let msp = msp(&settings(&[&root], &[&mid]));
     assert!(matches!(
         chain_fault(judge(&msp, &mid, &Spec::leaf("user"))),
@@ -339,7 +339,7 @@ fn exactly_one_node_ou_under_its_certifier() {
 }
 
 #[test]
-fn below_1_4_3_admin_is_no_node_ou() {
+fn admin_node_ou_is_ignored_below_1_4_3() {
     let root = root();
     let msp = Msp::new(&config(&settings(&[&root], &[])), MspLevel::V1_3).unwrap();
     let units = |units: &[&'static str]| {
