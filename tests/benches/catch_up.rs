@@ -46,7 +46,7 @@ fn main() {
     let blocks = number("ORDAIN_BENCH_BLOCKS", 10_000);
     let kib = number("ORDAIN_BENCH_BLOCK_KIB", 100);
     let rounds = number("ORDAIN_BENCH_ROUNDS", 3);
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     runtime.block_on(async {
         for key in [KeyType::Ed25519, KeyType::P256] {
             let world = World::start(key, blocks, kib).await;
@@ -94,7 +94,7 @@ impl World {
         let first = folder.join("source-0");
         let bytes = chain::write(&network, &first, blocks, &envelopes(&network, kib));
         let [msp, tls] = network.node_folders();
-        let authority = fs::read(tls.join("ca.crt")).expect("the authority");
+        let authority = fs::read(tls.join("ca.crt")).expect("the CA should be readable");
         let authority = pem::parse(authority).expect("a certificate").into_contents();
         let (mut nodes, mut endpoints) = (Vec::new(), Vec::new());
         for source in 0..SOURCES {
@@ -105,7 +105,9 @@ impl World {
             let port = ports::free();
             let config = source_config(&msp, &tls, &data, port);
             nodes.push(Node::start(&config, Arc::default()).await.expect("a source"));
-            let address: Address = format!("127.0.0.1:{port}").parse().expect("an address");
+            let address: Address = format!("127.0.0.1:{port}")
+                .parse()
+                .expect("the address should be valid");
             endpoints.push(Endpoint {
                 address,
                 authorities: vec![Bytes::from(authority.clone())],
@@ -149,7 +151,7 @@ impl World {
         let rate = self.megabytes / began.elapsed().as_secs_f64();
         assert_eq!(ledger.reader().height(), self.height);
         drop(ledger);
-        fs::remove_dir_all(&data).expect("the folder goes");
+        fs::remove_dir_all(&data).expect("the folder should be removable");
         rate
     }
 
@@ -181,7 +183,7 @@ fn envelopes(network: &Network, kib: usize) -> Vec<Bytes> {
 fn link_segments(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for entry in fs::read_dir(from).expect("a folder") {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("the folder entry should be readable").path();
         let name = to.join(path.file_name().expect("a name"));
         if path.is_dir() {
             link_segments(&path, &name);

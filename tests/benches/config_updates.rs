@@ -46,7 +46,7 @@ fn main() {
     }
     let pairs = number("ORDAIN_BENCH_PAIRS", 10);
     let envelopes = number("ORDAIN_BENCH_ENVELOPES", 250_000);
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     println!(
         "{pairs} pairs of {envelopes} envelopes; {BLOCK_ENVELOPES} a block, Ed25519, TLS, level accepted"
     );
@@ -98,7 +98,7 @@ async fn run(network: &Network, envelopes: usize, progress: &Arc<Progress>) -> f
         ..LoadSpec::new(vec![network.target()], vec![network.signer()])
     };
     let report = load::run(&spec, progress).await;
-    let report = report.expect("a load that runs");
+    let report = report.expect("the load should run");
     assert!(report.ok, "{report}");
     report.throughput
 }

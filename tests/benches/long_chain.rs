@@ -47,12 +47,12 @@ fn main() {
     let envelope = network.signer().transaction(Bytes::from_static(&[7; 16])).bytes;
     chain::write(&network, &network.data_folder(), blocks, &[envelope]);
     println!("{blocks} blocks; load average {}", cpu::load_average());
-    fs::remove_dir_all(network.data_folder().join(INDEX)).expect("there is an index");
+    fs::remove_dir_all(network.data_folder().join(INDEX)).expect("the index should exist");
     start(&mut network, "start without an index");
     network.node.terminate();
     network.node.wait_for_end(TIMEOUT);
     start(&mut network, "start with an index");
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     runtime.block_on(async {
         let ordered = number("ORDAIN_BENCH_ORDERED", 20_000);
         let ordering = order(&network, ordered);
@@ -96,7 +96,7 @@ async fn order(network: &Network, count: u64) {
     let envelopes: Vec<_> = envelopes.collect();
     submit_all(&network.connect().await, BroadcastOptions::default(), envelopes)
         .await
-        .expect("they are taken");
+        .expect("all submissions should be accepted");
 }
 
 /// Fetches old blocks, each on a new stream, and returns the sorted durations.

@@ -95,7 +95,7 @@ fn print_row(name: &str, row: Option<&str>, count: usize, time: Duration) {
 /// Returns the CPU time of this thread.
 fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::try_from(time).expect("clocks run forward")
+    Duration::try_from(time).expect("the CPU time should not be negative")
 }
 
 /// The cost that the architecture's table states for a stage.
@@ -134,7 +134,11 @@ fn open(entries: &[Bytes]) -> Vec<Opened> {
 
 fn prepare(rules: &Arc<Rules>, opened: Vec<Opened>) -> Vec<UnverifiedEnvelope> {
     let now = SystemTime::now();
-    let prepare = |opened| rules.prepare(opened, now).expect("it passes");
+    let prepare = |opened| {
+        rules
+            .prepare(opened, now)
+            .expect("the envelope should pass validation")
+    };
     opened.into_iter().map(prepare).collect()
 }
 
@@ -195,7 +199,7 @@ fn signature_stages(key: KeyType) {
 
 /// Measures all the work that the node does on a stream's batch before ordering it.
 fn check_stage(network: &Network, key: KeyType, entries: &[Bytes]) {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     runtime.block_on(async {
         let reports = Reports::below(&network.data_folder());
         let node = NodeContext::standalone(
@@ -305,15 +309,16 @@ impl Revalidate for Unchanged {
 /// Measures the block stages on the disk that holds temporary folders.
 fn block_stages(network: &Network) {
     let entries = envelopes(network, BLOCK_ENVELOPES);
-    let folder = tempfile::TempDir::with_prefix("ordain-stages-").expect("a temporary folder");
+    let folder =
+        tempfile::TempDir::with_prefix("ordain-stages-").expect("a temporary folder should be created");
     let ledgers = LedgerFactory::open(LedgerOptions::at(folder.path())).expect("a data folder");
     let mut store = ledgers.open_channel(network.channel()).expect("a channel");
     let mut chain = Chain::new(&entries);
     let (mut append, mut sync_cpu, mut sync) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let sealed = chain.next();
-        append.push(timed(|| store.append(&sealed).expect("a block that follows")).0);
-        let (cpu, clock) = timed(|| store.sync().expect("a disk that works"));
+        append.push(timed(|| store.append(&sealed).expect("the block should follow the tip")).0);
+        let (cpu, clock) = timed(|| store.sync().expect("disk I/O should succeed"));
         sync_cpu.push(cpu);
         sync.push(clock);
     }
@@ -337,7 +342,12 @@ fn block_stages(network: &Network) {
 
 fn deliver_stages(store: &BlockStore, entries: &[Bytes]) {
     let reader = store.reader();
-    let read = |number| reader.get(number).expect("a disk that works").expect("a block");
+    let read = |number| {
+        reader
+            .get(number)
+            .expect("disk I/O should succeed")
+            .expect("a block")
+    };
     stage(
         "ledger: read, not cached",
         None,

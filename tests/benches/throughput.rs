@@ -96,7 +96,7 @@ fn main() {
         "{} envelopes of {PAYLOAD_BYTES} bytes, {} streams, {} in flight each, {BLOCK_ENVELOPES} a block, TLS",
         options.envelopes, options.streams, options.in_flight_max
     );
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     for _ in 0..options.rounds {
         for key in &options.keys {
             runtime.block_on(measure_key(&options, *key));
@@ -139,7 +139,7 @@ impl Run {
         let before = before.await.expect("reading /proc does not panic");
         let [node, load] = [0, 1].map(|i: usize| after[i].since(&before[i]));
         Self {
-            report: report.expect("a load that runs"),
+            report: report.expect("the load should run"),
             node,
             load,
         }

@@ -100,7 +100,7 @@ fn main() {
         return;
     };
     let options = Options::from_environment();
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     runtime.block_on(compare(&options, &[Program::ours(), other]));
 }
 

@@ -37,7 +37,7 @@ pub(crate) async fn run() {
         };
         let report = load::run(&spec, &Progress::default().into())
             .await
-            .expect("a load that runs");
+            .expect("the load should run");
         assert!(report.ok, "{report}");
     }
     let height = cluster

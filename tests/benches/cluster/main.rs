@@ -56,7 +56,7 @@ fn main() {
         let parts = chosen.as_deref();
         parts.is_none_or(|parts| parts.split(',').any(|part| part == name))
     };
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     println!("| measured | value |\n|---|---|");
     for (name, part) in PARTS {
         if wanted(name) {

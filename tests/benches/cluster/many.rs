@@ -25,7 +25,7 @@ fn channels() -> usize {
 }
 
 fn name(number: usize) -> ChannelId {
-    ChannelId::parse(&format!("many{number:03}")).expect("a channel name")
+    ChannelId::parse(&format!("many{number:03}")).expect("the channel name should be valid")
 }
 
 fn spec(members: usize) -> ClusterSpec {
@@ -48,9 +48,9 @@ pub(crate) async fn start() {
         acknowledge: Some(Acknowledge::Committed),
         in_flight_max: 1000,
     };
-    let connection = cluster.connect(0).await.expect("a connection");
+    let connection = cluster.connect(0).await.expect("the connection should succeed");
     let sent = submit_all(&connection, options, envelopes).await;
-    assert_eq!(sent.expect("all are ordered"), BLOCKS as u64);
+    assert_eq!(sent.expect("all envelopes should be ordered"), BLOCKS as u64);
     restart(&mut cluster, &format!("one node with {BLOCKS} blocks")).await;
     let mut cluster = joined(1, channels()).await;
     restart(&mut cluster, &format!("one node with {} channels", channels())).await;

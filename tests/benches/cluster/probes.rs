@@ -23,7 +23,7 @@ pub(crate) async fn load(cluster: &Cluster, change: impl FnOnce(LoadSpec) -> Loa
     });
     let report = load::run(&spec, &Progress::default().into())
         .await
-        .expect("a load that runs");
+        .expect("the load should run");
     assert!(report.ok, "{report}");
     report
 }
@@ -47,7 +47,8 @@ pub(crate) async fn sync_ms(cluster: &Cluster) -> f64 {
     for _ in 0..SAMPLES {
         tokio::time::sleep(SYNC_PAUSE).await;
         let began = Instant::now();
-        file.write_all(&[7; 4096]).expect("room on the disk");
+        file.write_all(&[7; 4096])
+            .expect("the disk should have free space");
         file.sync_data().expect("a sync");
         times.push(began.elapsed().as_secs_f64() * 1e3);
     }

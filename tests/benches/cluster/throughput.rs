@@ -48,7 +48,7 @@ async fn measure(cluster: &Cluster, node: usize) -> f64 {
     };
     let report = load::run(&spec, &Progress::default().into())
         .await
-        .expect("a load that runs");
+        .expect("the load should run");
     assert!(report.ok, "{report}");
     report.throughput
 }

@@ -86,7 +86,7 @@ fn main() {
     let options = Options::from_environment();
     // Fail now, rather than after minutes, if the plots cannot be written.
     fs::create_dir_all(&options.folder).expect("a folder for the plots");
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     runtime.block_on(run(&options));
     println!("\nThe plots are in {}", options.folder.display());
 }

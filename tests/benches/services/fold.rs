@@ -115,7 +115,7 @@ impl Chain {
         let file = ConnectionFile::read(&members.settings("bank").connection).expect("a connection file");
         let genesis = std::fs::read(file.genesis.as_ref().expect("a genesis block")).expect("its file");
         let genesis = SealedBlock::from_bytes(genesis.into()).expect("a block");
-        let folder = TempDir::with_prefix("ordain-fold-").expect("a temporary folder");
+        let folder = TempDir::with_prefix("ordain-fold-").expect("a temporary folder should be created");
         let options = LedgerOptions {
             cache_bytes_max: 0, // force all reads to go to the disk
             ..LedgerOptions::at(folder.path().join("ledger"))
@@ -164,7 +164,8 @@ impl Chain {
     /// Returns one payment channel per message of a run, using the accounts in rotation.
     fn pairs(&self, run: usize) -> Vec<Pair> {
         let pair = |number: usize| {
-            let leader = u16::try_from(number % usize::from(ACCOUNTS / 2)).expect("below the accounts");
+            let leader = u16::try_from(number % usize::from(ACCOUNTS / 2))
+                .expect("the index should be below the number of accounts");
             let keys = [leader, leader + ACCOUNTS / 2].map(key);
             Pair::new(&self.tag, keys, number as u64)
         };
@@ -186,19 +187,21 @@ impl Chain {
         for entries in envelopes.chunks(BLOCK_MESSAGES) {
             let next = block::next(self.tip.number().next(), self.tip.hash(), entries.to_vec());
             self.tip = SealedBlock::seal(&next).expect("a block with a header");
-            self.ledger.append(&self.tip).expect("it is the next one");
+            self.ledger
+                .append(&self.tip)
+                .expect("the block should follow the tip");
         }
-        self.ledger.sync().expect("it is durable");
+        self.ledger.sync().expect("the sync should succeed");
         let reader = self.ledger.reader();
         let read = |number: &u64| {
-            let block = reader.get(BlockNumber(*number)).expect("a disk that works");
-            block.expect("it is there")
+            let block = reader.get(BlockNumber(*number)).expect("disk I/O should succeed");
+            block.expect("the block should exist")
         };
         let numbers: Vec<u64> = (first..=self.tip.number().0).collect();
         let began = Instant::now();
         for together in numbers.chunks(TOGETHER) {
             let blocks = together.iter().map(read).collect();
-            self.keeper.take(blocks).await.expect("blocks that fold");
+            self.keeper.take(blocks).await.expect("the blocks should apply");
         }
         began.elapsed()
     }
@@ -206,8 +209,12 @@ impl Chain {
     /// Returns the number of payment channels in the state.
     fn open_channels(&self) -> usize {
         let [from, to] = [&b"chan/"[..], b"chan0"].map(|key| record_key(settlement::NAME, key));
-        let records = self.store.view().expect("a state").scan(&from, &to, usize::MAX);
-        records.expect("a disk that works").len()
+        let records = self
+            .store
+            .view()
+            .expect("the state should be readable")
+            .scan(&from, &to, usize::MAX);
+        records.expect("disk I/O should succeed").len()
     }
 }
 

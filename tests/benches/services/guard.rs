@@ -51,7 +51,7 @@ pub(crate) async fn run() {
     let (members, bank) = channel().await;
     let partner = AccountKey::from_seed(PARTNER);
     let issued = bank.issue(EURO, partner.account(), FIRST * CHANNELS).await;
-    assert_eq!(issued.expect("an answer"), Code::Ok);
+    assert_eq!(issued.expect("the request should get a response"), Code::Ok);
     let (busy, idle) = (members.settings("north"), members.settings("south"));
     let tag = *bank.replica().channel();
     let pair = |number| Pair::new(&tag, [partner.clone(), busy.key.clone()], number);
@@ -67,7 +67,7 @@ pub(crate) async fn run() {
     let last = pairs
         .iter()
         .max_by(|a, b| a.id.cmp(&b.id))
-        .expect("there are some");
+        .expect("the list should not be empty");
     register_old(&bank, &partner, last).await;
     let began = Instant::now();
     let agent = start(&busy);
@@ -115,7 +115,7 @@ async fn open(settings: &MemberSettings, pairs: &[Pair]) {
     };
     let open = |pair: &Pair| signer.message(settlement::NAME, pair.open()).bytes;
     let ordered = submit_all(&connection, options, pairs.iter().map(open)).await;
-    assert_eq!(ordered.expect("all are ordered"), CHANNELS);
+    assert_eq!(ordered.expect("all envelopes should be ordered"), CHANNELS);
 }
 
 /// Writes the records that the member would have after some payments.
@@ -132,7 +132,10 @@ async fn keep(folder: &Path, pairs: &[Pair]) {
     fs::create_dir_all(folder).expect("a folder");
     let store = Store::open(&folder.join(OWN)).expect("a store");
     let records: Writes = pairs.iter().map(record).collect();
-    store.write(records).await.expect("a disk with room");
+    store
+        .write(records)
+        .await
+        .expect("the disk should have free space");
 }
 
 /// Closes a payment channel as the partner, with an outdated state.
@@ -152,7 +155,7 @@ async fn register_old(bank: &Member, partner: &AccountKey, pair: &Pair) {
         kind: Some(Kind::Register(register)),
     };
     let submitted = bank.submitter().submit(b"old", settlement::NAME, &message).await;
-    assert_eq!(submitted.expect("an answer"), Code::Ok);
+    assert_eq!(submitted.expect("the request should get a response"), Code::Ok);
 }
 
 /// Waits until the newest state is registered in the dispute.
@@ -161,12 +164,14 @@ async fn wait_until_answered(replica: &Replica, id: &Bytes) {
     loop {
         position.mark_unchanged();
         let channel = replica.read(|state| settlement::payment_channel(state, id));
-        let dispute = channel.expect("a state").and_then(|channel| channel.dispute);
+        let dispute = channel
+            .expect("the state should be readable")
+            .and_then(|channel| channel.dispute);
         let newest = dispute.and_then(|dispute| dispute.ledger);
         if newest.is_some_and(|newest| newest.version == 2) {
             return;
         }
-        position.changed().await.expect("the replica goes on");
+        position.changed().await.expect("the replica should keep running");
     }
 }
 
@@ -197,16 +202,22 @@ Channel: {{Connection: connection.json}}
 fn stop(agent: &Process) {
     agent
         .signal(Signal::TERM)
-        .expect("a process of ours takes signals");
-    let ended = agent.wait_for_end(TIMEOUT).expect("a child can be asked");
-    assert!(ended.is_some(), "it does not end:\n{}", agent.log().text());
+        .expect("the child process should accept signals");
+    let ended = agent
+        .wait_for_end(TIMEOUT)
+        .expect("the child's status should be readable");
+    assert!(
+        ended.is_some(),
+        "the process did not exit:\n{}",
+        agent.log().text()
+    );
 }
 
 /// Waits until an agent is ready and idle.
 async fn rest(agent: &Process) {
     assert!(
         agent.wait_for(READY, TIMEOUT),
-        "it does not serve:\n{}",
+        "the process did not become ready:\n{}",
         agent.log().text()
     );
     let end = Instant::now() + TIMEOUT;
@@ -216,7 +227,7 @@ async fn rest(agent: &Process) {
         if CpuTimes::of(agent.id()).since(&before).total() < REST {
             return;
         }
-        assert!(Instant::now() < end, "it does not come to rest");
+        assert!(Instant::now() < end, "the agent did not become idle");
     }
 }
 
@@ -227,9 +238,14 @@ async fn block_cost(bank: &Member, settings: &MemberSettings, agents: [&Process;
     let before = agents.map(|agent| CpuTimes::of(agent.id()));
     let first = height();
     for _ in 0..BLOCKS {
-        client.submit("of no module").await.expect("it is in a block");
+        client
+            .submit("of no module")
+            .await
+            .expect("the envelope should be ordered");
     }
-    let blocks = u32::try_from(height() - first).expect("some dozens").max(1);
+    let blocks = u32::try_from(height() - first)
+        .expect("the count should be small")
+        .max(1);
     [0, 1].map(|place: usize| {
         let used = CpuTimes::of(agents[place].id()).since(&before[place]);
         used.total() / blocks

@@ -50,13 +50,16 @@ fn main() {
         .collect();
     for word in &chosen {
         let is_part = PARTS.iter().any(|(name, _)| name == word);
-        assert!(is_part, "{word:?} is no part; the head of the file names them");
+        assert!(
+            is_part,
+            "unknown part {word:?}; see the list at the top of this file"
+        );
     }
     println!("| measured | value | should be |\n|---|---|---|");
     for (name, part) in PARTS {
         if chosen.is_empty() || chosen.iter().any(|word| *word == name) {
             // A runtime per part stops any tasks that the part leaves running.
-            let runtime = Runtime::new().expect("a runtime");
+            let runtime = Runtime::new().expect("the runtime should start");
             runtime.block_on(part());
         }
     }

@@ -41,9 +41,11 @@ impl Two {
         let (members, bank) = channel().await;
         let (north, south) = (members.member("north").await, members.member("south").await);
         let issued = bank.issue(EURO, north.account(), OWN * channels as u64).await;
-        assert_eq!(issued.expect("an answer"), Code::Ok);
+        assert_eq!(issued.expect("the request should get a response"), Code::Ok);
         let opened = join_all((0..channels).map(|_| open(&north)));
-        let ids = timeout(TIMEOUT, opened).await.expect("they open in time");
+        let ids = timeout(TIMEOUT, opened)
+            .await
+            .expect("the payment channels should open in time");
         Self {
             north,
             south,
@@ -55,9 +57,15 @@ impl Two {
     /// Returns the total number of states in all payment channels.
     fn states(&self) -> u64 {
         let version = |id| {
-            let newest = self.north.payments().newest(id).expect("it is open");
+            let newest = self
+                .north
+                .payments()
+                .newest(id)
+                .expect("the payment channel should be open");
             newest.map_or(0, |signed| {
-                LedgerState::decode(signed.body).expect("a state").version
+                LedgerState::decode(signed.body)
+                    .expect("the state should be readable")
+                    .version
             })
         };
         self.ids.iter().map(version).sum()
@@ -75,7 +83,7 @@ async fn open(north: &Member) -> Bytes {
     loop {
         match north.payments().open(opening.clone()).await {
             Err(PaymentError::NoPartner { .. }) => sleep(PAUSE).await,
-            opened => return opened.expect("it opens"),
+            opened => return opened.expect("the payment channel should open"),
         }
     }
 }
@@ -112,7 +120,7 @@ async fn pay(payer: &Member, id: &Bytes, callers: usize, together: usize) -> Dur
         for _ in 0..calls {
             let payments = vec![one.clone(); together];
             for paid in payer.payments().pay_all(id, payments).await {
-                paid.expect("it is paid");
+                paid.expect("the payment should succeed");
             }
         }
     });
@@ -148,6 +156,6 @@ pub(crate) async fn states() {
 async fn pay_until(payer: &Member, id: &Bytes, end: Instant) {
     while Instant::now() < end {
         let paid = payer.payments().pay(id, EURO, 1, Bytes::new()).await;
-        paid.expect("it is paid");
+        paid.expect("the payment should succeed");
     }
 }

@@ -25,7 +25,7 @@ const HEAD_START: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run() {
     let (_members, bank) = channel().await;
-    let folder = TempDir::with_prefix("ordain-guard-").expect("a temporary folder");
+    let folder = TempDir::with_prefix("ordain-guard-").expect("a temporary folder should be created");
     let store = Store::open(&folder.path().join("guard.redb")).expect("a store");
     let (replica, submitter) = (bank.replica().clone(), bank.submitter().clone());
     let tag = *replica.channel();
@@ -40,7 +40,7 @@ pub(crate) async fn run() {
     let took = first.elapsed();
     let mut times: Vec<Duration> = done
         .into_iter()
-        .flat_map(|times| times.expect("all are taken"))
+        .flat_map(|times| times.expect("all submissions should be accepted"))
         .collect();
     times.sort();
     let [median, late, last] = [50, 99, 100].map(|share| times[(times.len() * share / 100).max(1) - 1]);
@@ -64,7 +64,7 @@ async fn client(guard: &Watcher, tag: &ChannelTag, number: u64) -> (StatesPub, V
         state: None,
     };
     let watched = guard.start_watching_ledger_channel(Ct::new(), first).await;
-    let (states, _events) = watched.expect("it is watched");
+    let (states, _events) = watched.expect("the payment channel should be watched");
     (
         states,
         (1..=STATES).map(|version| pair.state(version, 1)).collect(),
@@ -78,7 +78,10 @@ async fn publish(guard: StatesPub, states: Vec<Signed>, first: Instant) -> Vec<D
     for state in states {
         due.tick().await;
         let called = Instant::now();
-        guard.publish(Ct::new(), state).await.expect("it is newer");
+        guard
+            .publish(Ct::new(), state)
+            .await
+            .expect("the state should be newer");
         times.push(called.elapsed());
     }
     times

@@ -25,9 +25,15 @@ async fn fill(cluster: &Cluster, node: usize, oracle: &Oracle, count: usize) {
         acknowledge: Some(Acknowledge::Committed),
         in_flight_max: 1000,
     };
-    let connection = cluster.connect(node).await.expect("a connection");
+    let connection = cluster
+        .connect(node)
+        .await
+        .expect("the connection should succeed");
     let acknowledged = submit_all(&connection, options, envelopes.clone()).await;
-    assert_eq!(acknowledged.expect("all are ordered"), count as u64);
+    assert_eq!(
+        acknowledged.expect("all envelopes should be ordered"),
+        count as u64
+    );
     for envelope in &envelopes {
         oracle.acknowledged(envelope);
     }
@@ -70,7 +76,7 @@ pub(crate) async fn node_added_later_joins_with_config_block_and_votes() {
         .admin(2)
         .join(prost::Message::encode_to_vec(&block).into())
         .await;
-    let info = joined.expect("it joins");
+    let info = joined.expect("the node should join");
     assert_eq!(
         (
             info.status.as_str(),
@@ -125,7 +131,7 @@ pub(crate) async fn non_member_follows_and_rejects_clients() {
         .admin(3)
         .join(prost::Message::encode_to_vec(cluster.genesis()).into())
         .await;
-    let info = joined.expect("it joins");
+    let info = joined.expect("the node should join");
     assert_eq!(
         (
             info.status.as_str(),
@@ -147,9 +153,9 @@ pub(crate) async fn non_member_follows_and_rejects_clients() {
             assert_eq!(status, refusal.0);
             assert!(info.contains(&refusal.1), "{info}");
         }
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a rejection, got {other:?}"),
     }
-    let connection = cluster.connect(3).await.expect("a connection");
+    let connection = cluster.connect(3).await.expect("the connection should succeed");
     let seek = Seek::one(Position::Newest);
     let mut stream = DeliverStream::new(&connection, cluster.signer(), seek, Resume::NEVER);
     stream.next().await.expect_err("a follower delivers nothing");

@@ -130,7 +130,10 @@ pub(crate) async fn forged_messages_from_one_member_do_not_stall_ordering() {
     for round in 0..50 {
         for stream in &mut streams {
             for message in lies(round) {
-                assert!(stream.send(message).await, "what decodes ends no stream");
+                assert!(
+                    stream.send(message).await,
+                    "a decodable message should not close the stream"
+                );
             }
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -212,7 +215,7 @@ pub(crate) fn ledger(cluster: &Cluster, node: usize, arguments: &[&str]) -> Stri
         .args(arguments)
         .env("FABRIC_CFG_PATH", cluster.members[node].folder())
         .output()
-        .expect("orderer runs");
+        .expect("orderer should run");
     assert!(
         output.status.success(),
         "{}",

@@ -23,7 +23,10 @@ async fn connection_file(cluster: &Cluster) -> (PathBuf, Relay) {
     std::fs::write(&genesis, cluster.genesis_bytes()).expect("a genesis block");
     let mut file = ConnectionFile::read(&path).expect("a connection file");
     file.genesis = Some(genesis);
-    let late: SocketAddr = file.orderers[2].address.parse().expect("an address");
+    let late: SocketAddr = file.orderers[2]
+        .address
+        .parse()
+        .expect("the address should be valid");
     let host = Ipv4Addr::new(127, 0, 0, 4);
     assert_eq!(late.ip(), host, "its certificate holds there");
     let slow = SocketAddr::from((host, ports::free_on(host)));

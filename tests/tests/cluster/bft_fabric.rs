@@ -33,7 +33,7 @@ async fn start(fabric: &[usize]) -> Cluster {
 }
 
 async fn start_as(spec: ClusterSpec, fabric: &[usize]) -> Cluster {
-    let program = Program::other().expect("ORDAIN_OTHER names Fabric's orderer");
+    let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
     let mut cluster = Cluster::new(&spec.for_fabric());
     for node in fabric {
         cluster.members[*node].node.set_program(program.path.clone());
@@ -159,7 +159,7 @@ pub(crate) async fn stopped_fabric_channel_resumes_on_ordain_nodes() {
         let member = &mut cluster.members[node];
         member.node.kill();
         let old = member.folder().join("fabric");
-        fs::rename(member.data_folder(), &old).expect("the data of the old program");
+        fs::rename(member.data_folder(), &old).expect("the old data should be movable");
         member.wipe();
         member.node.set_program(Program::ours().path);
     }
@@ -174,7 +174,9 @@ pub(crate) async fn stopped_fabric_channel_resumes_on_ordain_nodes() {
             let words = told
                 .lines()
                 .find_map(|line| line.trim().strip_prefix("--all-stopped-at "));
-            words.expect("what all members must agree on").to_owned()
+            words
+                .expect("the output should contain the common stop token")
+                .to_owned()
         });
         ledger(
             &cluster,

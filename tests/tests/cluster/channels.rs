@@ -21,7 +21,7 @@ const WAITS: Duration = Duration::from_secs(4);
 const NODE: usize = 2;
 
 fn id(channel: &str) -> ChannelId {
-    ChannelId::parse(channel).expect("a channel name")
+    ChannelId::parse(channel).expect("the channel name should be valid")
 }
 
 /// Starts three nodes with a channel that must stay available regardless of other channels.
@@ -63,7 +63,7 @@ async fn is_listed(cluster: &Cluster, node: usize, channel: &str) -> bool {
 /// Removes a channel from one node.
 async fn remove(cluster: &Cluster, node: usize, channel: &str) {
     let removed = cluster.admin(node).remove(&id(channel)).await;
-    removed.expect("it is removed");
+    removed.expect("the channel should be removed");
     until_gone(cluster, node, channel).await;
 }
 
@@ -217,7 +217,7 @@ pub(crate) async fn crash_at_each_join_step_is_recovered() {
         if step == "unfinished" {
             assert!(
                 !is_listed(&cluster, NODE, step).await,
-                "half a join file is no join"
+                "a partial join file should be ignored"
             );
             cluster.join_with(NODE, &genesis).await;
         }
@@ -241,7 +241,7 @@ pub(crate) async fn crash_at_any_moment_of_join_is_recovered() {
         let answered = joining.await.expect("a request does not panic").is_ok();
         cluster.members[NODE].node.start();
         let listed = is_listed(&cluster, NODE, &channel).await;
-        assert!(listed || !answered, "the node said that it joined {channel}");
+        assert!(listed || !answered, "the node acknowledged joining {channel}");
         if !listed {
             cluster.join_with(NODE, &genesis).await;
         }
@@ -279,7 +279,7 @@ pub(crate) async fn crash_at_each_removal_step_is_recovered() {
                 .admin(node)
                 .remove(&id(step))
                 .await
-                .expect("it is removed");
+                .expect("the channel should be removed");
         }
         let there = Oracle::default();
         let genesis = joined_by_two(&cluster, step).await;
@@ -304,14 +304,14 @@ pub(crate) async fn crash_at_any_moment_of_removal_is_recovered() {
         let answered = removing.await.expect("a request does not panic").is_ok();
         cluster.members[NODE].node.start();
         if is_listed(&cluster, NODE, &channel).await {
-            assert!(!answered, "the node said that it removed {channel}");
+            assert!(!answered, "the node acknowledged removing {channel}");
             // The channel is intact and orders as before.
             orders_everywhere(&cluster, &channel, &genesis, &there).await;
             cluster
                 .admin(NODE)
                 .remove(&id(&channel))
                 .await
-                .expect("it is removed");
+                .expect("the channel should be removed");
         }
         until_gone(&cluster, NODE, &channel).await;
     }

@@ -75,7 +75,7 @@ fn accept_copy(cluster: &Cluster, nodes: &[usize]) {
         let mut command = Command::new(binaries::orderer());
         command.args(["ledger", "accept-copy"]);
         command.env("FABRIC_CFG_PATH", cluster.members[*node].folder());
-        let output = command.output().expect("it runs");
+        let output = command.output().expect("the process should run");
         let told = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{output:?}");
         assert!(told.contains("this node votes again"), "{told}");

@@ -83,7 +83,7 @@ impl World {
 /// Returns the log files, oldest first.
 fn log_files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("the log");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let paths = entries.map(|entry| entry.expect("the folder entry should be readable").path());
     let mut files: Vec<_> = paths
         .filter(|path| path.extension().is_some_and(|end| end == "raftlog"))
         .collect();
@@ -94,7 +94,7 @@ fn log_files(folder: &Path) -> Vec<PathBuf> {
 /// Changes three bytes of an envelope of the first channel.
 fn damage_an_entry(folder: &Path) {
     let file = log_files(folder).pop().expect("a file");
-    let mut bytes = fs::read(&file).expect("it is read");
+    let mut bytes = fs::read(&file).expect("the file should be readable");
     let name = b"fixture";
     let places = bytes.windows(name.len()).enumerate();
     let places: Vec<_> = places
@@ -103,7 +103,7 @@ fn damage_an_entry(folder: &Path) {
         .collect();
     let middle = places[places.len() / 2];
     bytes[middle..middle + 3].copy_from_slice(&[0xff, 0xfe, 0xfd]);
-    fs::write(file, bytes).expect("it is written");
+    fs::write(file, bytes).expect("the file should be writable");
 }
 
 /// Corrupts the start of an older log file, which prevents the whole log from opening.
@@ -111,10 +111,10 @@ fn damage_all(folder: &Path) {
     let file = log_files(folder).pop().expect("a file");
     let name = file.file_stem().expect("a number").to_string_lossy().into_owned();
     let next = name.parse::<u64>().expect("a number") + 1;
-    let mut bytes = fs::read(&file).expect("it is read");
-    fs::write(folder.join(format!("{next:016}.raftlog")), &bytes).expect("it is written");
+    let mut bytes = fs::read(&file).expect("the file should be readable");
+    fs::write(folder.join(format!("{next:016}.raftlog")), &bytes).expect("the file should be writable");
     bytes[..16].fill(0xff);
-    fs::write(file, bytes).expect("it is written");
+    fs::write(file, bytes).expect("the file should be writable");
 }
 
 pub(crate) async fn corrupt_log_entry_affects_one_channel_until_repaired() {
@@ -130,7 +130,7 @@ pub(crate) async fn channel_with_corrupt_log_is_removed_and_rejoined() {
     let world = World::with(damage_an_entry).await;
     let cluster = &world.cluster;
     let removed = cluster.admin(DAMAGED).remove(cluster.channel()).await;
-    removed.expect("it is removed");
+    removed.expect("the channel should be removed");
     cluster.join(&[DAMAGED]).await;
     world.until_lost().await;
     world.mend_and_compare().await;

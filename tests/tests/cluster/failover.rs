@@ -25,7 +25,7 @@ fn command(connection: &Path, arguments: &str) -> Command {
 
 /// Runs `ordain` to completion with one line on standard input.
 fn ordain(connection: &Path, arguments: &str) -> Output {
-    let mut child = command(connection, arguments).spawn().expect("ordain runs");
+    let mut child = command(connection, arguments).spawn().expect("ordain should run");
     let mut stdin = child.stdin.take().expect("stdin is piped");
     // A command that reads no input may have exited already.
     let _ = stdin.write_all(b"a line\n");
@@ -64,7 +64,7 @@ impl Follower {
     fn start(connection: &Path) -> Self {
         let mut child = command(connection, "deliver --json --follow")
             .spawn()
-            .expect("ordain runs");
+            .expect("ordain should run");
         let stdout = child.stdout.take().expect("stdout is piped");
         Self {
             child,
@@ -86,8 +86,14 @@ impl Follower {
     }
 
     fn end(mut self) -> String {
-        self.child.kill().expect("a process of ours can be killed");
-        text(&self.child.wait_with_output().expect("it ends").stderr)
+        self.child.kill().expect("the child process should be killable");
+        text(
+            &self
+                .child
+                .wait_with_output()
+                .expect("the operation should finish")
+                .stderr,
+        )
     }
 }
 
@@ -95,7 +101,7 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let connection = cluster.connection_file_of("all", &[0, 1, 2]);
     let quiet = succeed(&connection, COMMITTED);
-    assert_eq!(quiet, "", "the first node is used without a word");
+    assert_eq!(quiet, "", "the first node should be used silently");
 
     cluster.members[0].node.kill();
     cluster.leader_other_than(0).await;
@@ -173,7 +179,10 @@ pub(crate) async fn submission_to_unresponsive_node_times_out() {
     let cluster = Cluster::new(&ClusterSpec::of(1));
     let connection = cluster.connection_file(0);
     let mute = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = mute.local_addr().expect("an address").to_string();
+    let address = mute
+        .local_addr()
+        .expect("the address should be valid")
+        .to_string();
     let mut file = ConnectionFile::read(&connection).expect("a connection file");
     file.tls = None;
     file.orderers[0].address.clone_from(&address);

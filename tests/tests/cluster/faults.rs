@@ -58,12 +58,12 @@ async fn kill_follower(nodes: usize) {
     let follower = (leader + 1) % nodes;
     cluster.members[follower].node.kill();
     load.goes_on(GOES_ON).await;
-    assert_eq!(cluster.leader().await, leader, "the leader stays");
+    assert_eq!(cluster.leader().await, leader, "the leader should not change");
     cluster.members[follower].node.start();
     load.goes_on(GOES_ON).await;
     load.stop().await;
     cluster.orders(&all, &oracle).await;
-    assert_eq!(cluster.leader().await, leader, "the leader stays");
+    assert_eq!(cluster.leader().await, leader, "the leader should not change");
     cluster.assert_converged(&all, &oracle).await;
 }
 
@@ -148,7 +148,7 @@ pub(crate) async fn forwarded_envelopes_are_ordered_once_after_leader_crash() {
     }
     assert!(
         accepted > 0,
-        "the follower took nothing in while it still had a leader"
+        "the follower accepted nothing while it still had a leader"
     );
     cluster.members[leader].node.kill();
     cluster.leader_other_than(leader).await;
@@ -183,7 +183,10 @@ async fn hands_over_under(load: LoadSpec) {
     let told = Instant::now();
     cluster.leader_other_than(leader).await;
     let took = told.elapsed();
-    assert!(took < spec.election_timeout(), "another one leads after {took:?}");
+    assert!(
+        took < spec.election_timeout(),
+        "a new leader took over after {took:?}"
+    );
     let ended = cluster.members[leader].node.wait_for_end(TIMEOUT);
     assert!(ended.success(), "{ended}");
     load.goes_on(GOES_ON).await;

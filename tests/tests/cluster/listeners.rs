@@ -21,7 +21,7 @@ use tonic::Code;
 fn spec() -> ClusterSpec {
     ClusterSpec {
         own_listeners: true,
-        endpoints: Some(vec!["127.0.0.1:9".parse().expect("an address")]),
+        endpoints: Some(vec!["127.0.0.1:9".parse().expect("the address should be valid")]),
         ..ClusterSpec::of(3)
     }
 }
@@ -36,7 +36,7 @@ fn cluster_listener(cluster: &Cluster, node: usize) -> Target {
 
 /// Returns the hashes of the blocks that `target` delivers to `signer`.
 async fn blocks_at(target: &Target, signer: &EnvelopeSigner) -> Result<Vec<Hash>, DeliverError> {
-    let connection = target.connect().await.expect("a connection");
+    let connection = target.connect().await.expect("the connection should succeed");
     let seek = Seek::range(Position::Oldest, Position::Newest);
     let mut stream = DeliverStream::new(&connection, signer.clone(), seek, Resume::NEVER);
     let mut hashes = Vec::new();
@@ -62,7 +62,7 @@ pub(crate) async fn client_and_cluster_traffic_use_separate_listeners() {
     cluster.join(&[2]).await;
     cluster.until_height(2, chain.len() as u64).await;
     let log = cluster.members[2].node.log();
-    assert!(log.contains("Got block ["), "it fetched no block: {log}");
+    assert!(log.contains("Got block ["), "the node fetched no block: {log}");
     cluster.agree(&all, &oracle).await;
     cluster.assert_converged(&[0, 1], &oracle).await;
 }
@@ -75,7 +75,7 @@ async fn assert_listeners_accept_own_traffic(cluster: &Cluster, oracle: &Oracle)
         .bytes;
     oracle.sent(&envelope);
     let others = cluster_listener(cluster, 0);
-    let connection = others.connect().await.expect("a connection");
+    let connection = others.connect().await.expect("the connection should succeed");
     match submit_all(&connection, BroadcastOptions::default(), [envelope.clone()]).await {
         Err(BroadcastError::Broken { source, .. }) => {
             assert_eq!(source.code(), Code::Unimplemented, "{source}");

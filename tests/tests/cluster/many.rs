@@ -28,7 +28,7 @@ const SOCKETS_MAX: usize = 64;
 const RESIDENT_BYTES_MAX: u64 = 1 << 30;
 
 fn name(number: usize) -> ChannelId {
-    ChannelId::parse(&format!("many{number:03}")).expect("a channel name")
+    ChannelId::parse(&format!("many{number:03}")).expect("the channel name should be valid")
 }
 
 /// Uses the production tick interval. At 100 ms, the heartbeats of 500 channels would dominate the test.
@@ -57,7 +57,10 @@ async fn joined(members: usize) -> Cluster {
 
 /// Orders an envelope on every channel through a node.
 async fn all_order(cluster: &Cluster, node: usize) {
-    let connection = cluster.connect(node).await.expect("a connection");
+    let connection = cluster
+        .connect(node)
+        .await
+        .expect("the connection should succeed");
     let submissions = futures::stream::iter(0..CHANNELS).map(|number| {
         let (signer, connection) = (cluster.signer_of(&name(number)), connection.clone());
         async move {

@@ -31,7 +31,10 @@ pub(crate) fn raft_cluster() -> ClusterSpec {
 fn consenter(cluster: &Cluster, node: usize) -> (Address, PathBuf) {
     let folder = cluster.node_msp(node).join("signcerts");
     let mut certificates = fs::read_dir(folder).expect("a folder");
-    let certificate = certificates.next().expect("a certificate").expect("an entry");
+    let certificate = certificates
+        .next()
+        .expect("a certificate")
+        .expect("the folder entry should be readable");
     let address = cluster.members[node].addresses().cluster.clone();
     (address, certificate.path())
 }

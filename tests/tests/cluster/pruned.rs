@@ -69,7 +69,7 @@ fn read(cluster: &Cluster, file: &str) -> Vec<u8> {
 pub(crate) fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder)
         .expect("a folder")
-        .map(|entry| entry.expect("an entry"));
+        .map(|entry| entry.expect("the folder entry should be readable"));
     let entries = entries.filter(|entry| entry.file_name().to_string_lossy().contains(part));
     let paths: BTreeSet<_> = entries.map(|entry| entry.path()).collect();
     paths.into_iter().collect()
@@ -416,7 +416,7 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
 
 /// Fabric's orderer joins as a follower, once with archives and once with one complete member.
 pub(crate) async fn fabrics_orderer_catches_up_past_pruned_members() {
-    let program = Program::other().expect("ORDAIN_OTHER names Fabric's orderer");
+    let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
     let mut spec = ClusterSpec::of(3).with_spares(1).for_fabric();
     spec.key = client::crypto::KeyType::P256;
     let mut with_complete = Cluster::new(&spec.clone().with_small_segments());

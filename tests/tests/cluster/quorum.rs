@@ -52,7 +52,7 @@ async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, time_ma
     let took = began.elapsed();
     match answer {
         Ok(()) => {
-            assert!(!time_max.is_zero(), "taken in although no majority is there");
+            assert!(!time_max.is_zero(), "accepted without a majority");
             oracle.acknowledged(&envelope);
         }
         Err(error) => {
@@ -61,7 +61,7 @@ async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, time_ma
             oracle.refused(&envelope, &text);
         }
     }
-    assert!(took < time_max + SLACK, "the answer took {took:?}");
+    assert!(took < time_max + SLACK, "the response took {took:?}");
 }
 
 /// Asserts that `ordain channel info` reports the problem.
@@ -69,7 +69,7 @@ fn assert_told(cluster: &Cluster, node: usize) {
     let text = cluster.channel_info(node, cluster.channel());
     assert!(
         text.contains("no leader yet") && text.contains("consenters answer"),
-        "the loss is not told: {text}"
+        "the loss was not reported: {text}"
     );
 }
 
@@ -83,7 +83,7 @@ async fn assert_delivers(cluster: &Cluster, node: usize) {
 /// their cluster addresses.
 pub(crate) async fn nodes_connect_despite_unreachable_client_addresses() {
     let mut spec = ClusterSpec::of(3);
-    spec.endpoints = Some(vec!["127.0.0.1:9".parse().expect("an address")]);
+    spec.endpoints = Some(vec!["127.0.0.1:9".parse().expect("the address should be valid")]);
     let mut cluster = Cluster::start(&spec).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
@@ -102,7 +102,7 @@ pub(crate) async fn channel_reports_members_that_never_joined() {
     let (all, oracle) = (cluster.all(), oracle());
     cluster.launch(&[0]);
     cluster.join(&[0]).await;
-    let info = cluster.info(0).await.expect("an answer");
+    let info = cluster.info(0).await.expect("the request should get a response");
     assert_eq!(
         (
             info.consensus_relation.as_str(),
@@ -177,7 +177,7 @@ async fn is_refused_after_the_wait(cluster: &mut Cluster, oracle: &Oracle) {
         "{text}"
     );
     let times = WAIT..cluster.spec().election_timeout();
-    assert!(times.contains(&took), "the answer took {took:?}");
+    assert!(times.contains(&took), "the response took {took:?}");
     oracle.refused(&envelope, &text);
     cluster.members[0].node.kill();
 }
@@ -187,7 +187,7 @@ async fn is_ordered_within_the_wait(cluster: &mut Cluster, oracle: &Oracle) {
     cluster.members[0].node.start();
     let envelope = cluster.signer().transaction(Bytes::from_static(b"in time")).bytes;
     oracle.sent(&envelope);
-    let connection = cluster.connect(0).await.expect("a connection");
+    let connection = cluster.connect(0).await.expect("the connection should succeed");
     let options = BroadcastOptions {
         acknowledge: Some(Acknowledge::Committed),
         ..BroadcastOptions::default()
@@ -195,7 +195,14 @@ async fn is_ordered_within_the_wait(cluster: &mut Cluster, oracle: &Oracle) {
     let waiting = [envelope.clone()];
     let waiting = tokio::spawn(async move { submit_all(&connection, options, waiting).await });
     cluster.launch(&[1, 2]);
-    let ordered = tokio::time::timeout(TIMEOUT, waiting).await.expect("an answer");
-    assert_eq!(ordered.expect("no panic").expect("it is ordered"), 1);
+    let ordered = tokio::time::timeout(TIMEOUT, waiting)
+        .await
+        .expect("the request should get a response");
+    assert_eq!(
+        ordered
+            .expect("no task should panic")
+            .expect("the envelope should be ordered"),
+        1
+    );
     oracle.acknowledged(&envelope);
 }

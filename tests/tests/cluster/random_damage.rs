@@ -105,7 +105,9 @@ async fn damage_cluster(
         let folder = cluster.members[member].folder().to_owned();
         let files = written_files(&folder, chosen);
         let file = files.choose(random).expect("a file");
-        let damage = *ALL.choose(random).expect("a damage");
+        let damage = *ALL
+            .choose(random)
+            .expect("the list of faults should not be empty");
         eprintln!("round {round}: member {member}, {}: {damage:?}", file.display());
         let other = cluster.members[others[0]].folder().join(file);
         apply(
@@ -165,7 +167,7 @@ fn apply(random: &mut StdRng, damage: Damage, file: &Path, old: &Path, other: &P
         Damage::OfAnotherMember if other.is_file() => replace(file, other),
         Damage::Unreadable => {
             fs::remove_file(file).expect("removed");
-            fs::create_dir(file).expect("a folder in its place");
+            fs::create_dir(file).expect("a folder should replace the file");
         }
         Damage::Deleted | Damage::Old | Damage::OfAnotherMember => fs::remove_file(file).expect("removed"),
     }
@@ -220,7 +222,7 @@ impl Repair<'_> {
         while !self.takes_part().await {
             assert!(
                 began.elapsed() < 2 * TIMEOUT,
-                "neither sound nor mended: {}",
+                "the member did not recover: {}",
                 self.told()
             );
             if began.elapsed() > SELF_REPAIR_TIME {
@@ -236,7 +238,10 @@ impl Repair<'_> {
         member.node.launch();
         let began = Instant::now();
         while member.node.is_running() && !member.node.log().contains(READY) {
-            assert!(began.elapsed() < TIMEOUT, "neither served nor ended");
+            assert!(
+                began.elapsed() < TIMEOUT,
+                "the node neither became ready nor exited"
+            );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         if member.node.is_running() {

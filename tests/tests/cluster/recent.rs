@@ -37,7 +37,9 @@ fn join_command(cluster: &Cluster, node: usize, how: &[&str]) -> Command {
 }
 
 fn join(cluster: &Cluster, node: usize, how: &[&str]) -> Result<(), String> {
-    let Output { status, stderr, .. } = join_command(cluster, node, how).output().expect("it runs");
+    let Output { status, stderr, .. } = join_command(cluster, node, how)
+        .output()
+        .expect("the process should run");
     let said = String::from_utf8_lossy(&stderr).into_owned();
     status.success().then_some(()).ok_or(said)
 }
@@ -65,7 +67,10 @@ async fn assert_orders_without(cluster: &mut Cluster, node: usize, stopped: &[us
         newest(cluster, node).await.hash(),
         newest(cluster, 0).await.hash()
     );
-    let connection = cluster.connect(node).await.expect("a connection");
+    let connection = cluster
+        .connect(node)
+        .await
+        .expect("the connection should succeed");
     let seek = Seek::one(Position::Number(BlockNumber(OLD)));
     let old = DeliverStream::new(&connection, cluster.signer(), seek, Resume::NEVER)
         .next()
@@ -91,7 +96,7 @@ fn warning(cluster: &Cluster, node: usize, more: &[&str]) -> String {
         .arg("-c")
         .arg(cluster.connection_file(0))
         .output()
-        .expect("it runs");
+        .expect("the process should run");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
@@ -104,7 +109,7 @@ pub(crate) async fn recent_joiner_follows_then_orders_once_added() {
     let said = warning(&cluster, 3, &["--node-admin", &admin]);
     assert!(said.contains("it has not joined, and has 0 blocks of"), "{said}");
 
-    join(&cluster, 3, &["--recent"]).expect("it joins");
+    join(&cluster, 3, &["--recent"]).expect("the node should join");
     assert!(
         cluster.members[3]
             .node
@@ -135,9 +140,12 @@ pub(crate) async fn recent_join_without_majority_requires_operator_hash() {
     let at = |hash: &[u8]| format!("{}@{}", tip.number(), hex::encode(hash));
     let refused = join(&cluster, 3, &["--at", &at(&[7; 32])]).expect_err("another hash");
     assert!(refused.contains(&hex::encode(tip.hash())), "{refused}");
-    assert!(cluster.info(3).await.is_none(), "a refused join leaves nothing");
+    assert!(
+        cluster.info(3).await.is_none(),
+        "a rejected join should leave nothing behind"
+    );
 
-    join(&cluster, 3, &["--at", &at(tip.hash())]).expect("it joins");
+    join(&cluster, 3, &["--at", &at(tip.hash())]).expect("the node should join");
     cluster.launch(&[2]);
     assert_orders_without(&mut cluster, 3, &[1], &oracle).await;
 }
@@ -148,9 +156,13 @@ pub(crate) async fn bft_recent_join_needs_only_one_member() {
     cluster.outgrow_bft_history(0, &oracle).await;
     let tip = newest(&cluster, 0).await.number().0;
     cluster.stop(&[1, 2, 3]);
-    join(&cluster, 4, &["--recent"]).expect("it joins");
+    join(&cluster, 4, &["--recent"]).expect("the node should join");
     let first = cluster.until_pruned(4, 1).await.first_block;
-    assert_eq!(first, tip - 4, "it needs five blocks to recognise duplicates");
+    assert_eq!(
+        first,
+        tip - 4,
+        "the member needs five blocks to recognise duplicates"
+    );
     cluster.launch(&[1, 2, 3]);
     cluster.orders(&[0], &oracle).await;
     cluster.add_consenter(0, 4);
@@ -167,7 +179,7 @@ pub(crate) async fn bft_member_that_joined_recent_recognises_duplicates() {
     cluster.members[1].node.kill();
     cluster.members[1].wipe();
     cluster.launch(&[1]);
-    join(&cluster, 1, &["--recent"]).expect("it joins");
+    join(&cluster, 1, &["--recent"]).expect("the node should join");
     // A member that does not know the envelope would forward it or, as the leader, order it.
     let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
     cluster.members[2].node.kill();
@@ -181,28 +193,28 @@ pub(crate) async fn crash_during_recent_join_leaves_follower_or_nothing() {
     let oracle = oracle();
     let mut cluster = with_history(ClusterSpec::of(1), &oracle).await;
     let began = Instant::now();
-    join(&cluster, 1, &["--recent"]).expect("it joins");
+    join(&cluster, 1, &["--recent"]).expect("the node should join");
     let whole: Duration = began.elapsed();
     for crash in 1..=CRASHES {
         cluster
             .admin(1)
             .remove(cluster.channel())
             .await
-            .expect("it is removed");
+            .expect("the channel should be removed");
         let mut joining = join_command(&cluster, 1, &["--recent", "--timeout", "1s"]);
         let mut joining = joining
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .expect("it runs");
+            .expect("the process should run");
         // The disk writes happen near the end of the join.
         tokio::time::sleep(whole * (CRASHES + crash) / (2 * CRASHES)).await;
         cluster.members[1].node.kill();
-        let is_acknowledged = joining.wait().expect("it ends").success();
+        let is_acknowledged = joining.wait().expect("the operation should finish").success();
         cluster.members[1].node.start();
         if cluster.info(1).await.is_none() {
             assert!(!is_acknowledged, "crash {crash} has lost the channel");
-            join(&cluster, 1, &["--recent"]).expect("it joins");
+            join(&cluster, 1, &["--recent"]).expect("the node should join");
         }
         cluster.orders(&[0], &oracle).await;
         cluster.until_height(1, cluster.height_beside(1).await).await;

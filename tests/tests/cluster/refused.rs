@@ -55,7 +55,7 @@ impl Field {
 
     /// Asserts that the targeted node orders on both channels and that no process has panicked.
     async fn goes_on(&self) {
-        let other = ChannelId::parse(OTHER).expect("a channel name");
+        let other = ChannelId::parse(OTHER).expect("the channel name should be valid");
         self.cluster.orders(&[0, 1, 2], &self.oracle).await;
         let signer = self.cluster.signer_of(&other);
         self.cluster.orders_through(0, &signer, &self.other).await;
@@ -412,7 +412,11 @@ pub(crate) async fn invalid_raft_messages_are_rejected() {
             .takes_no_notice_of(what, peer::consensus(CHANNEL, &message))
             .await;
     }
-    assert_eq!(field.cluster.leader().await, leader, "nobody was moved by it");
+    assert_eq!(
+        field.cluster.leader().await,
+        leader,
+        "the leader should not change"
+    );
     field.assert_converged().await;
 }
 
@@ -480,7 +484,11 @@ pub(crate) async fn replayed_messages_change_nothing() {
         }
     }
     field.goes_on().await;
-    assert_eq!(field.cluster.leader().await, leader, "nobody was moved by it");
+    assert_eq!(
+        field.cluster.leader().await,
+        leader,
+        "the leader should not change"
+    );
     field.assert_converged().await;
 }
 

@@ -121,7 +121,7 @@ pub(crate) async fn one_update_adds_organisation_ca_and_member() {
     cluster.until_consenter(2).await;
     for member in &cluster.members {
         let log = member.node.log();
-        assert!(!log.contains("ERRO"), "a join is no error of anybody:\n{log}");
+        assert!(!log.contains("ERRO"), "a join should log no error:\n{log}");
     }
     // The node votes once it hears from the leader: with another member down, the majority depends on it.
     cluster.members[2]

@@ -80,7 +80,7 @@ pub(crate) async fn new_files_are_harmless_and_adopted_one_by_one() {
     goes_on_ordering(&cluster, &oracle).await;
     for node in ALL {
         let told = cluster.members[node].node.stderr().matches(WAITS).count();
-        assert_eq!(told, 1, "node {node} says it once");
+        assert_eq!(told, 1, "node {node} should log this once");
     }
     for node in followers_first(&cluster).await {
         let files = cluster.second_tls_files(node);
@@ -156,7 +156,7 @@ pub(crate) async fn premature_majority_restart_advises_restoring_old_files() {
         .args(["doctor", "-c"])
         .arg(cluster.connection_file_of("all", &ALL))
         .output()
-        .expect("ordain runs");
+        .expect("ordain should run");
     let told = String::from_utf8_lossy(&doctor.stdout).into_owned();
     let advice = "next: first restore the old certificates and keys of a majority of the nodes";
     assert!(told.contains(advice), "{told}");

@@ -43,7 +43,7 @@ fn signed(cluster: &Cluster, arguments: &[&str]) -> Command {
 
 /// Runs a command, which must exit with `status` and print all `parts`.
 fn assert_says(mut command: Command, status: i32, parts: &[&str]) -> String {
-    let output = command.output().expect("it runs");
+    let output = command.output().expect("the process should run");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(status), "{command:?}: {said}");
     for part in parts {
@@ -59,7 +59,11 @@ fn address(cluster: &Cluster, node: usize) -> String {
 /// Asserts that each node uses the keys in its files, and that all its channels list them.
 async fn assert_rotated(cluster: &Cluster) {
     for node in cluster.all() {
-        let keys = cluster.admin(node).keys().await.expect("an answer");
+        let keys = cluster
+            .admin(node)
+            .keys()
+            .await
+            .expect("the request should get a response");
         let file = fs::read_to_string(cluster.members[node].tls_files().certificate);
         assert_eq!(keys.server_in_use, file.ok(), "node {node}");
         assert!(!keys.channels.is_empty(), "{keys:?}");
@@ -163,7 +167,12 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let [first, second] = [0, 1].map(|node| address(&cluster, node));
-    let old = cluster.admin(0).keys().await.expect("an answer").tls;
+    let old = cluster
+        .admin(0)
+        .keys()
+        .await
+        .expect("the request should get a response")
+        .tls;
     cluster.members[0].install(&cluster.second_tls_files(0));
     let refused = cluster.admin(0).switch_tls_keys(&old.expect("TLS")).await;
     assert!(
@@ -221,7 +230,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
     let said = assert_says(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[&second]);
     assert!(
         said.starts_with(&first),
-        "the one that is out comes first:\n{said}"
+        "the excluded node should be rotated first:\n{said}"
     );
 
     // A node that was restarted with its new files too early.
@@ -255,7 +264,10 @@ pub(crate) async fn bft_rotation_restarts_only_for_enrolment_keys() {
         .wait_for("BFT channels know this node by the old one", TIMEOUT);
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     let mut rotate = signed(&cluster, &["config", "rotate", "--yes"]);
-    let mut rotate = rotate.stdout(Stdio::piped()).spawn().expect("it runs");
+    let mut rotate = rotate
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the process should run");
     let mut restarts = 0;
     for line in BufReader::new(rotate.stdout.take().expect("a pipe")).lines() {
         if line.expect("a line") == format!("{}: restart it now", address(&cluster, 3)) {
@@ -264,7 +276,7 @@ pub(crate) async fn bft_rotation_restarts_only_for_enrolment_keys() {
             restarts += 1;
         }
     }
-    assert!(rotate.wait().expect("it ends").success());
+    assert!(rotate.wait().expect("the operation should finish").success());
     assert_eq!(restarts, 1);
     assert_rotated(&cluster).await;
     load.goes_on(GOES_ON).await;

@@ -93,12 +93,16 @@ pub(crate) async fn submissions_are_ordered_and_read_once_despite_killed_nodes()
     let told = receipts
         .iter()
         .map(|receipt| ((receipt.block, receipt.index), receipt.tx_id.to_string()));
-    assert_eq!(told.collect::<Seen>(), seen, "receipts tell what followers see");
+    assert_eq!(
+        told.collect::<Seen>(),
+        seen,
+        "receipts should match the delivered transactions"
+    );
     let ids: BTreeSet<_> = seen.values().collect();
     assert_eq!(
         ids.len(),
         receipts.len(),
-        "no transaction stands in the chain twice"
+        "no transaction should be in the chain twice"
     );
 
     // Check that nothing else follows: the next transaction must be this new one.

@@ -32,7 +32,7 @@ pub(crate) async fn assert_does_not_vote(cluster: &Cluster, nodes: &[usize]) {
         let log = cluster.members[*node].node.log();
         assert!(
             !log.contains("Start accepting requests as Raft leader"),
-            "node {node} leads with the vote of one that lost its log"
+            "node {node} was elected with the vote of a node that lost its log"
         );
     }
 }

@@ -59,7 +59,7 @@ fn orderer_modules_use_only_documented_lower_modules() {
 fn folders_in(source: &Path) -> BTreeSet<String> {
     let entries = std::fs::read_dir(source).expect("the sources");
     let stems = entries.map(|entry| {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("the folder entry should be readable").path();
         path.file_stem().expect("a name").to_string_lossy().into_owned()
     });
     stems
@@ -105,7 +105,7 @@ fn code_of(source: &Path, module: &str) -> Vec<String> {
             continue;
         }
         if let Ok(entries) = std::fs::read_dir(&path) {
-            paths.extend(entries.map(|entry| entry.expect("an entry").path()));
+            paths.extend(entries.map(|entry| entry.expect("the folder entry should be readable").path()));
         } else if let Ok(text) = std::fs::read_to_string(&path) {
             let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
             let lines = product

@@ -27,7 +27,7 @@ fn pages() -> Vec<String> {
     for folder in FOLDERS {
         for entry in fs::read_dir(workspace().join(folder)).expect("a folder of pages") {
             let name = entry
-                .expect("an entry")
+                .expect("the folder entry should be readable")
                 .file_name()
                 .to_string_lossy()
                 .into_owned();
@@ -66,11 +66,7 @@ fn every_link_resolves() {
             .filter(|link| !target(&page, link).exists());
         broken.extend(lost.map(|link| format!("{page}: {link}")));
     }
-    assert!(
-        broken.is_empty(),
-        "links that lead nowhere:\n  {}",
-        broken.join("\n  ")
-    );
+    assert!(broken.is_empty(), "broken links:\n  {}", broken.join("\n  "));
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn sources() -> Vec<String> {
 
 fn collect(folder: &Path, files: &mut Vec<String>) {
     for entry in fs::read_dir(folder).expect("a folder of sources") {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("the folder entry should be readable").path();
         if is_of_tests(&path) {
             continue;
         }
@@ -82,7 +82,7 @@ fn every_quoted_message_occurs_in_the_sources() {
     let absent: Vec<&str> = texts.into_iter().filter(|text| !is_there(text)).collect();
     assert!(
         absent.is_empty(),
-        "{PAGE}: nobody prints\n  {}",
+        "{PAGE}: these messages do not occur in the sources:\n  {}",
         absent.join("\n  ")
     );
 }

@@ -75,7 +75,9 @@ impl Anvil {
         })
         .await;
         let receipt = anvil.deploy(channel, voters).await;
-        let contract = receipt["contractAddress"].as_str().expect("an address");
+        let contract = receipt["contractAddress"]
+            .as_str()
+            .expect("the address should be valid");
         (anvil.contract, anvil.deployed) = (contract.to_owned(), number(&receipt["blockNumber"]));
         anvil
     }
@@ -107,7 +109,10 @@ impl Anvil {
         for some in all.chunks(BATCH_MAX) {
             let request = |(id, params): (usize, &Value)| json!({"jsonrpc": "2.0", "id": id, "method": method, "params": params});
             let requests: Vec<_> = some.iter().enumerate().map(request).collect();
-            let answer = self.send(&Value::Array(requests)).await.expect("an answer");
+            let answer = self
+                .send(&Value::Array(requests))
+                .await
+                .expect("the request should get a response");
             let found: BTreeMap<_, _> = answer.as_array().expect("a batch").iter().map(result).collect();
             assert_eq!(found.len(), some.len(), "{answer}");
             answers.extend(found.into_values());

@@ -65,7 +65,7 @@ fn demo_deposits_and_redeems_ether() {
 #[test]
 fn deposits_and_redemptions_count_once_despite_faults() {
     let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     match own_folder() {
         Some(folder) => runtime.block_on(vote(&folder)),
         None => runtime.block_on(bring_and_redeem()),
@@ -75,13 +75,16 @@ fn deposits_and_redemptions_count_once_despite_faults() {
 async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !condition().await {
-        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
+        assert!(
+            Instant::now() < deadline,
+            "timed out after {TIMEOUT:?} waiting for {what}"
+        );
         sleep(POLL_INTERVAL).await;
     }
 }
 
 fn balance(member: &Member, account: Account) -> u64 {
-    let balances = member.balances(account).expect("a state");
+    let balances = member.balances(account).expect("the state should be readable");
     balances
         .iter()
         .find(|(asset, _)| asset == ETHER)
@@ -90,7 +93,7 @@ fn balance(member: &Member, account: Account) -> u64 {
 
 /// Returns the recipient of the deposit with this number.
 fn receiver(user: &Member, number: u64) -> Account {
-    match u8::try_from(number % ACCOUNTS).expect("a few") {
+    match u8::try_from(number % ACCOUNTS).expect("the index should be small") {
         0 => user.account(),
         other => AccountKey::from_seed([other; 32]).account(),
     }
@@ -130,13 +133,13 @@ async fn bring_and_redeem() {
         paid == expected
     })
     .await;
-    assert_eq!(balance(&user, liar().account()), 0, "a lie was believed");
+    assert_eq!(balance(&user, liar().account()), 0, "a fake deposit was credited");
     let accounts = (0..ACCOUNTS).map(|number| balance(&user, receiver(&user, number)));
     let held = anvil.balances(std::slice::from_ref(&anvil.contract)).await;
     assert_eq!(
         held,
         [accounts.sum::<u64>()],
-        "the contract has what is in circulation"
+        "the contract's balance should equal the total supply"
     );
     user.stop().await;
 }
@@ -192,7 +195,7 @@ async fn redeem(channel: &mut Channel, anvil: &Anvil, user: &Member) -> Vec<Stri
     for number in 0..REDEMPTIONS {
         let address = format!("0x{:040x}", 0xabcd_0000 + number);
         let code = user.redeem(ETHER, number + 1, &address).await;
-        assert_eq!(code.expect("an answer"), Code::Ok);
+        assert_eq!(code.expect("the request should get a response"), Code::Ok);
         addresses.push(address);
         if number == REDEMPTIONS / 3 {
             channel.kill_voter(1);

@@ -77,7 +77,7 @@ pub(crate) struct Channel {
 
 impl Channel {
     pub(crate) async fn start() -> Self {
-        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
+        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder should be created");
         let channel = ChannelId::parse("ether").expect("a name");
         let members = [&VOTERS[..], &[USER]].concat();
         let files = devnet::members::make_with_nodes(folder.path(), &channel, &members, NODES);
@@ -96,7 +96,7 @@ impl Channel {
         };
         let file = sdk::ConnectionFile::read(&network::connection_file(started.path())).expect("a file");
         for admin in file.admins().expect("admin clients") {
-            admin.join(started.genesis()).await.expect("the node joins");
+            admin.join(started.genesis()).await.expect("the node should join");
         }
         started
     }
@@ -121,7 +121,7 @@ impl Channel {
 
     /// Configures the channel's voters and an ether asset backed by this contract.
     pub(crate) async fn set_up(&self, user: &Member, contract: &str) {
-        let contract = hex::decode(contract.trim_start_matches("0x")).expect("an address");
+        let contract = hex::decode(contract.trim_start_matches("0x")).expect("the address should be valid");
         let outside = Outside {
             chain_id: CHAIN,
             contract: contract.into(),
@@ -129,7 +129,9 @@ impl Channel {
         let voter = |(name, [_, address]): (&&str, &[&str; 2])| Voter {
             organisation: (*name).to_owned(),
             power: 1,
-            release_key: hex::decode(&address[2..]).expect("an address").into(),
+            release_key: hex::decode(&address[2..])
+                .expect("the address should be valid")
+                .into(),
         };
         let setup = Setup {
             interval_ms: 200,
@@ -143,7 +145,7 @@ impl Channel {
             ..setup::defaults()
         };
         let code = user.setup(self.sign(&setup)).await;
-        assert_eq!(code.expect("an answer"), Code::Ok);
+        assert_eq!(code.expect("the request should get a response"), Code::Ok);
     }
 
     pub(crate) fn tag(&self) -> ChannelTag {
@@ -166,7 +168,8 @@ impl Channel {
         for (place, (files, [key, _])) in self.files.iter().zip(&KEYS).enumerate() {
             let file = files.folder.join("ethereum.key");
             fs::write(&file, key).expect("a key");
-            fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("a key of its own");
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o600))
+                .expect("the key's permissions should be settable");
             let file = file.to_str().expect("text");
             let settings = [
                 ("Asset", ETHER),
@@ -181,7 +184,8 @@ impl Channel {
             let text = serde_json::to_string(&settings).expect("text");
             fs::write(files.folder.join("eth_deposits.json"), text).expect("settings");
             if place + 1 == VOTERS.len() {
-                fs::write(files.folder.join(LIAR), &anvil.contract).expect("a lie");
+                fs::write(files.folder.join(LIAR), &anvil.contract)
+                    .expect("the marker file should be writable");
             }
         }
     }
@@ -189,7 +193,7 @@ impl Channel {
     /// Starts a voter, and waits until it votes.
     pub(crate) fn start_voter(&mut self, voter: usize) {
         let folder = &self.files[voter].folder;
-        let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
+        let mut command = Command::new(std::env::current_exe().expect("the test binary should have a path"));
         command
             .args(["--exact", TEST, "--nocapture"])
             .env(VOTER, folder)
@@ -202,8 +206,8 @@ impl Channel {
 
     /// Kills a voter, simulating a power failure.
     pub(crate) fn kill_voter(&mut self, voter: usize) {
-        let process = self.voters[voter].take().expect("it runs");
-        process.kill().expect("a process of ours can be killed");
+        let process = self.voters[voter].take().expect("the process should run");
+        process.kill().expect("the child process should be killable");
     }
 }
 
@@ -243,7 +247,7 @@ pub(crate) fn own_folder() -> Option<PathBuf> {
 
 /// Votes until the process is killed.
 pub(crate) async fn vote(folder: &Path) {
-    listeners::register().expect("names that are free");
+    listeners::register().expect("the listener names should be unused");
     let text = fs::read_to_string(folder.join("eth_deposits.json")).expect("settings");
     let told: Settings = serde_json::from_str(&text).expect("settings");
     let member = Member::start(settings(folder), Rules::default())
@@ -252,12 +256,15 @@ pub(crate) async fn vote(folder: &Path) {
     member
         .listeners()
         .run(listeners::ethereum::NAME, told)
-        .expect("it is registered");
+        .expect("the listener should be registered");
     if let Ok(contract) = fs::read_to_string(folder.join(LIAR)) {
         let told = Settings::from([("contract".to_owned(), contract)]);
         let liar: ListenFunc = Arc::new(|_, service, store| Box::pin(lie(service, store)));
-        register_listener(LIAR, liar).expect("a name that is free");
-        member.listeners().run(LIAR, told).expect("it is registered");
+        register_listener(LIAR, liar).expect("the listener name should be unused");
+        member
+            .listeners()
+            .run(LIAR, told)
+            .expect("the listener should be registered");
     }
     eprintln!("{READY}");
     std::future::pending().await
@@ -265,7 +272,8 @@ pub(crate) async fn vote(folder: &Path) {
 
 /// Reports fake deposits to the Byzantine voter's own account.
 async fn lie(service: Service, store: Arc<dyn EventStore>) -> Result<(), services::listeners::ListenError> {
-    let contract = hex::decode(service.settings["contract"].trim_start_matches("0x")).expect("an address");
+    let contract = hex::decode(service.settings["contract"].trim_start_matches("0x"))
+        .expect("the address should be valid");
     for number in 0..100_u8 {
         let credit = CreditAccount {
             account: liar().account().to_bytes(),

@@ -26,7 +26,7 @@ struct Setting {
 
 impl Setting {
     fn new() -> Self {
-        let runtime = Runtime::new().expect("a runtime");
+        let runtime = Runtime::new().expect("the runtime should start");
         let mut network = Network::new(&NetworkSpec::default());
         network.node.start();
         runtime.block_on(async {
@@ -51,7 +51,7 @@ impl Setting {
     }
 
     fn run(&self, arguments: &str) -> Output {
-        self.ordain(arguments).output().expect("ordain runs")
+        self.ordain(arguments).output().expect("ordain should run")
     }
 
     /// Starts a benchmark of both channels that would run for minutes, and waits for its first blocks.
@@ -60,7 +60,7 @@ impl Setting {
         let arguments = format!("bench --json -n 50000 --rate 200 --patience 2s --channel {both}");
         let mut command = self.ordain(&arguments);
         let bench = command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let bench = bench.spawn().expect("ordain starts");
+        let bench = bench.spawn().expect("ordain should start");
         self.runtime.block_on(async {
             let under_way = async {
                 while self.height().await < BLOCKS_MIN {
@@ -107,7 +107,7 @@ fn two_channel_load_is_delivered_once_and_reread() {
     assert_eq!(report["channels"].as_array().map(Vec::len), Some(2), "{report}");
     assert!(
         output.stderr.is_empty(),
-        "a bar in a pipe: {}",
+        "piped output contains a progress bar: {}",
         text(&output.stderr)
     );
 
@@ -177,8 +177,8 @@ fn ctrl_c_stops_bench_with_partial_report() {
     let setting = Setting::new();
     let bench = setting.start_long_bench();
     let id = i32::try_from(bench.id()).ok().and_then(Pid::from_raw);
-    kill_process(id.expect("a process id"), Signal::INT).expect("a process of ours can be signalled");
-    let output = bench.wait_with_output().expect("it ends");
+    kill_process(id.expect("a process id"), Signal::INT).expect("the child process should accept signals");
+    let output = bench.wait_with_output().expect("the operation should finish");
     assert_eq!(output.status.code(), Some(130), "{}", text(&output.stderr));
     let report = json(&output);
     assert_eq!(
@@ -197,7 +197,7 @@ fn node_crash_during_bench_exits_with_1_and_reason() {
     let mut setting = Setting::new();
     let bench = setting.start_long_bench();
     setting.network.node.kill();
-    let output = bench.wait_with_output().expect("it ends");
+    let output = bench.wait_with_output().expect("the operation should finish");
     let errors = text(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{errors}");
     assert!(errors.contains(r#""next":""#), "{errors}");

@@ -42,7 +42,7 @@ async fn member_status_tracks_join_quorum_and_removal() {
     cluster.configure(0, &["remove-consenter", &address]);
     let began = Instant::now();
     while info(&cluster, 3).await.consensus_relation != "follower" {
-        assert!(began.elapsed() < TIMEOUT, "it is still a consenter");
+        assert!(began.elapsed() < TIMEOUT, "the node is still a consenter");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let newest = cluster

@@ -85,7 +85,7 @@ fn members(bundle: &Bundle) -> Vec<Address> {
 }
 
 fn address(text: &str) -> Address {
-    text.parse().expect("an address")
+    text.parse().expect("the address should be valid")
 }
 
 #[test]
@@ -129,8 +129,9 @@ fn two_membership_changes_in_one_update_are_rejected() {
         let vectors = Vectors::of(keys);
         let current = vectors.current();
         let members = members(&current);
-        let edited = remove_consenter(current.config().clone(), &members[2]).expect("one less");
-        let edited = remove_consenter(edited, &members[1]).expect("two less");
+        let edited = remove_consenter(current.config().clone(), &members[2])
+            .expect("the first removal should succeed");
+        let edited = remove_consenter(edited, &members[1]).expect("the second removal should succeed");
         let error = vectors.judge(&edited).expect_err("two at once");
         assert!(error.contains("one at a time"), "{error}");
     }

@@ -30,9 +30,9 @@ impl Page {
             .arg(cache)
             .stdout(Stdio::piped())
             .spawn()
-            .expect("ordain runs");
+            .expect("ordain should run");
         let mut line = String::new();
-        let output = console.stdout.take().expect("it is piped");
+        let output = console.stdout.take().expect("the output should be piped");
         BufReader::new(output).read_line(&mut line).expect("a line");
         let (address, token) = line
             .trim_end()
@@ -41,7 +41,7 @@ impl Page {
             .unwrap_or_else(|| panic!("no link in {line:?}"));
         let port = address.rsplit(':').next().expect("a port");
         let cookie = format!("console-{port}={token}");
-        let browser = Caller::plain(&address.parse().expect("an address"));
+        let browser = Caller::plain(&address.parse().expect("the address should be valid"));
         Self {
             console,
             browser: browser.with_header("cookie", HeaderValue::from_str(&cookie).expect("a cookie")),
@@ -78,7 +78,10 @@ async fn start(program: &Program) -> Cluster {
 /// Orders a transaction, waits until the console finds it, and returns its ID.
 async fn order_and_find(cluster: &Cluster, node: usize, page: &Page) -> String {
     let envelope = cluster.signer().transaction(Bytes::from_static(b"{\"car\":7}"));
-    cluster.submit(node, envelope.bytes).await.expect("it is ordered");
+    cluster
+        .submit(node, envelope.bytes)
+        .await
+        .expect("the envelope should be ordered");
     let id = envelope.tx_id.to_string();
     let path = format!("/api/find?text={id}");
     let found = cluster.wait_for_some("the index has the transaction", async || page.get(&path).await);
@@ -128,7 +131,7 @@ async fn console_shows_cluster_and_blocks_despite_leader_kill() {
             .arg("--cache")
             .arg(&cache)
             .output()
-            .expect("ordain runs");
+            .expect("ordain should run");
         let found: Value = serde_json::from_slice(&found.stdout).expect("JSON");
         assert!(found["block"].as_u64().is_some_and(|block| block > 0), "{found}");
     }

@@ -24,7 +24,7 @@ fn ordain_doctor(cluster: &Cluster) -> Output {
         .args(["doctor", "-c"])
         .arg(connection)
         .output()
-        .expect("ordain runs")
+        .expect("ordain should run")
 }
 
 /// Repeats a command until it exits with `code`, because nodes need time to connect to each other.
@@ -171,7 +171,7 @@ fn orderer_doctor(cluster: &Cluster, node: usize, more: &[&str]) -> Output {
         .args(more)
         .env("FABRIC_CFG_PATH", cluster.members[node].folder())
         .output()
-        .expect("orderer runs")
+        .expect("orderer should run")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,7 +227,7 @@ async fn unacceptable_block_signer_is_reported() {
             .arg("doctor")
             .env("FABRIC_CFG_PATH", cluster.members[0].folder());
         command.env("ORDERER_GENERAL_LOCALMSPID", "OtherMSP");
-        command.output().expect("orderer runs")
+        command.output().expect("orderer should run")
     };
     let shown = until(2, doctor);
     let wrong = finding(
@@ -260,7 +260,10 @@ fn stopped_bft_member_reports_wrong_msp_id_and_key() {
         doctor.args(["doctor", "--block", &block]);
         doctor.env("FABRIC_CFG_PATH", cluster.members[0].folder());
         let output = doctor.env(format!("ORDERER_GENERAL_{name}"), value).output();
-        finding(&stdout(&output.expect("orderer runs")), "this node in fixture: ")
+        finding(
+            &stdout(&output.expect("orderer should run")),
+            "this node in fixture: ",
+        )
     };
     let [own, other] = [0, 1].map(|node| address(&cluster, node));
     let msp = |folder: PathBuf| folder.display().to_string();

@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn accepted_envelopes_are_ordered_before_shutdown() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     let mut network = Network::new(&NetworkSpec::default());
     let oracle = Arc::new(Oracle::default());
     network.node.start();
@@ -53,7 +53,7 @@ fn accepted_envelopes_are_ordered_before_shutdown() {
 
 #[test]
 fn single_envelope_streams_are_ordered_before_shutdown() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     let mut network = Network::new(&NetworkSpec::default());
     let oracle = Arc::new(Oracle::default());
     network.node.start();
@@ -76,7 +76,7 @@ fn single_envelope_streams_are_ordered_before_shutdown() {
             client.await.expect("a client does not panic");
         }
         let status = network.node.wait_for_end(TIMEOUT);
-        assert!(status.success(), "it ended with {status}");
+        assert!(status.success(), "the process exited with {status}");
         network.node.start();
         read_chain(&network).await
     });
@@ -120,10 +120,7 @@ async fn end_under_load(network: &mut Network, oracle: &Arc<Oracle>) {
         assert!(is_clear(&end), "a stream ended with: {end}");
     }
     let status = network.node.wait_for_end(TIMEOUT);
-    assert!(
-        status.success(),
-        "a node that was told to end did so with {status}"
-    );
+    assert!(status.success(), "the node exited with {status} after SIGTERM");
 }
 
 /// Whether the error identifies a shutdown, as opposed to an invalid envelope or a network failure. Either the response

@@ -131,7 +131,7 @@ fn node_starts_with_expired_signing_certificate() {
 fn copy_files(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for entry in fs::read_dir(from).expect("files") {
-        let entry = entry.expect("an entry");
+        let entry = entry.expect("the folder entry should be readable");
         fs::copy(entry.path(), to.join(entry.file_name())).expect("copied");
     }
 }
@@ -150,7 +150,9 @@ async fn expired_signer_is_accepted_without_expiry_checks() {
     network.join().await;
     let expired = network.expired_signer();
     let envelope = expired.transaction(Bytes::from_static(b"late")).bytes;
-    submit(&network, vec![envelope]).await.expect("it is let in");
+    submit(&network, vec![envelope])
+        .await
+        .expect("the envelope should be accepted");
     assert_eq!(chain(&network, expired).await.len(), 2);
 }
 
@@ -163,7 +165,7 @@ async fn resent_envelope_is_ordered_again() {
     for _ in 0..2 {
         submit(&network, vec![envelope.clone()])
             .await
-            .expect("it is ordered");
+            .expect("the envelope should be ordered");
     }
     let blocks = chain(&network, network.signer()).await;
     let entries: Vec<_> = blocks[1..]
@@ -220,7 +222,10 @@ async fn fifty_sequential_clients_exceed_500_envelopes_per_second() {
         })
         .collect();
     for stream in streams {
-        let answered = stream.await.expect("no panic").expect("all are accepted");
+        let answered = stream
+            .await
+            .expect("no task should panic")
+            .expect("all are accepted");
         assert_eq!(answered, ENVELOPES_EACH as u64);
     }
     let took = began.elapsed();
@@ -233,7 +238,7 @@ async fn fifty_sequential_clients_exceed_500_envelopes_per_second() {
         .admin()
         .info(network.channel())
         .await
-        .expect("an answer")
+        .expect("the request should get a response")
         .height
         < height
     {

@@ -224,7 +224,7 @@ fn ordain(folder: &Path, arguments: &[&str]) -> String {
         .current_dir(folder)
         .stdout(Stdio::null())
         .output()
-        .expect("it runs");
+        .expect("the process should run");
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
         matches!(output.status.code(), Some(0..=2)),

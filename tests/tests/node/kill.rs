@@ -34,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn killed_node_loses_nothing_acknowledged_or_delivered() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     let spec = NetworkSpec::default();
     let block_size = usize::try_from(spec.batch.max_message_count).expect("a small number");
     let mut network = Network::new(&spec);
@@ -52,7 +52,7 @@ fn killed_node_loses_nothing_acknowledged_or_delivered() {
     }
     assert_eq!(
         counted, KILLS,
-        "of {KILLS_MAX} kills only these fell while {block_size} envelopes were in flight"
+        "too few of {KILLS_MAX} kills happened while {block_size} envelopes were in flight"
     );
     let chain = runtime.block_on(read_chain(&network));
     assert_eq!(

@@ -26,12 +26,14 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 const KILLS: u32 = 12;
 
 fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Runtime::new().expect("a runtime")
+    tokio::runtime::Runtime::new().expect("the runtime should start")
 }
 
 /// Runs `orderer ledger` with the settings in `folder`.
 fn ledger(folder: &Path, arguments: &[&str]) -> Output {
-    ledger_command(folder, arguments).output().expect("orderer runs")
+    ledger_command(folder, arguments)
+        .output()
+        .expect("orderer should run")
 }
 
 fn ledger_command(folder: &Path, arguments: &[&str]) -> Command {
@@ -112,7 +114,7 @@ fn picture(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a folder") {
-            let path = entry.expect("an entry").path();
+            let path = entry.expect("the folder entry should be readable").path();
             if path.is_dir() {
                 files.push((path.clone(), Vec::new()));
                 folders.push(path);
@@ -266,20 +268,25 @@ fn killed_import_of_large_blocks_is_atomic() {
     let import =
         |target: &Path| ledger_command(&folder, &["import", path(&copy), "--location", path(target)]);
     let began = Instant::now();
-    ended(&import(&folder.join("whole")).output().expect("orderer runs"), 0);
+    ended(
+        &import(&folder.join("whole"))
+            .output()
+            .expect("orderer should run"),
+        0,
+    );
     let took = began.elapsed();
     let (mut whole, mut nothing) = (0, 0);
     for kill in 0..KILLS {
         let target = folder.join(format!("target-{kill}"));
-        let mut child = import(&target).spawn().expect("orderer runs");
+        let mut child = import(&target).spawn().expect("orderer should run");
         std::thread::sleep(took * kill / (KILLS - 2));
         let _ = child.kill(); // the process may have exited already
-        child.wait().expect("it ends");
+        child.wait().expect("the operation should finish");
         if target.join("chains").join(CHANNEL).exists() {
             whole += 1;
         } else {
             nothing += 1;
-            ended(&import(&target).output().expect("orderer runs"), 0);
+            ended(&import(&target).output().expect("orderer should run"), 0);
         }
         let checked = report(
             &ledger(&folder, &["verify", "--location", path(&target), "--json"]),
@@ -306,7 +313,7 @@ fn online_backup_is_verified_resumable_and_importable() {
         Command::new(binaries::ordain())
             .args(["backup", "--json", "-c", path(&connection), "-o", path(&copy)])
             .output()
-            .expect("ordain runs")
+            .expect("ordain should run")
     };
     let first = report(&backup(), 0);
     assert_eq!(first["added"], first["height"]);
@@ -338,7 +345,7 @@ fn online_backup_is_verified_resumable_and_importable() {
     let refused = Command::new(binaries::ordain())
         .args(["backup", "-c", path(&other.connection_file()), "-o", path(&copy)])
         .output()
-        .expect("ordain runs");
+        .expect("ordain should run");
     assert_eq!(refused.status.code(), Some(1), "{}", text(&refused));
     assert_eq!(fs::read(&copy).expect("the copy"), whole);
 }
@@ -459,7 +466,7 @@ fn invalid_operations_exit_with_code_1() {
         let output = ledger_command(&empty, arguments)
             .current_dir(folder.path())
             .output()
-            .expect("orderer runs");
+            .expect("orderer should run");
         let said = ended(&output, 1);
         assert!(said.contains(expected), "{arguments:?}: {said}");
     }
@@ -538,7 +545,7 @@ fn three_members_migrate_together_from_fabric_folders() {
         ended(&ledger(&folder, &["verify"]), 0);
         words.push(token);
     }
-    assert_eq!(words[0], words[1], "the members say the same");
+    assert_eq!(words[0], words[1], "the members should agree");
     // The third member is mistakenly started with its old log. It must cause no harm and must vote.
     cluster.launch(&all);
     runtime.block_on(async {
@@ -546,7 +553,9 @@ fn three_members_migrate_together_from_fabric_folders() {
         let chain = cluster.agree(&all, &oracle).await;
         assert!(chain.len() as u64 > height);
         let newest = chain.last().expect("a block").decode().expect("a block");
-        let metadata = read_block_metadata(&newest).expect("metadata").expect("of raft");
+        let metadata = read_block_metadata(&newest)
+            .expect("metadata")
+            .expect("the block should have Raft metadata");
         assert!(metadata.raft_index > GAP, "{metadata:?}");
         cluster.members[0].node.kill();
         cluster.orders(&[1, 2], &oracle).await;

@@ -45,7 +45,10 @@ async fn metrics(network: &Network) -> String {
         &tls.join("ca.crt"),
         Some((&pair.0, &pair.1)),
     );
-    let (status, text) = caller.get("/metrics").await.expect("an answer");
+    let (status, text) = caller
+        .get("/metrics")
+        .await
+        .expect("the request should get a response");
     assert_eq!(status, 200, "{text}");
     text
 }
@@ -58,7 +61,7 @@ struct Raw {
 }
 
 async fn raw(target: &Target) -> Raw {
-    let stream = target.open().await.expect("a connection");
+    let stream = target.open().await.expect("the connection should succeed");
     let (requests, mut connection) = h2::client::handshake(stream).await.expect("HTTP/2");
     let pings = connection.ping_pong().expect("pings");
     Raw {
@@ -83,13 +86,21 @@ impl Raw {
 
     /// Makes an arbitrary call and waits for it to complete.
     async fn call(&self) {
-        let mut requests = self.requests.clone().ready().await.expect("the connection lives");
+        let mut requests = self
+            .requests
+            .clone()
+            .ready()
+            .await
+            .expect("the connection should be open");
         let request = http::Request::post("https://node/no.such/Method")
             .header("content-type", "application/grpc")
             .body(())
             .expect("a request");
         let (answer, _) = requests.send_request(request, true).expect("a stream");
-        assert_eq!(answer.await.expect("an answer").headers()["grpc-status"], "12");
+        assert_eq!(
+            answer.await.expect("the request should get a response").headers()["grpc-status"],
+            "12"
+        );
     }
 }
 
@@ -150,7 +161,10 @@ async fn oversized_join_block_is_rejected_and_limit_logged() {
 /// Whether the admin listener rejects this many consecutive requests for lack of capacity. It must report the reason.
 async fn is_refused(caller: &Caller, times: u32) -> bool {
     for _ in 0..times {
-        let (status, text) = caller.get("/participation/v1/channels").await.expect("an answer");
+        let (status, text) = caller
+            .get("/participation/v1/channels")
+            .await
+            .expect("the request should get a response");
         if status == 200 {
             return false;
         }
@@ -176,29 +190,35 @@ async fn admin_listener_enforces_the_connection_limit() {
     let deadline = Instant::now() + TIMEOUT;
     let held = loop {
         // A connection occupies a slot even before its handshake.
-        let held = TcpStream::connect(&address).await.expect("a connection");
+        let held = TcpStream::connect(&address)
+            .await
+            .expect("the connection should succeed");
         if is_refused(&caller, 5).await {
             break held;
         }
-        assert!(Instant::now() < deadline, "the bound is not kept");
+        assert!(Instant::now() < deadline, "the bound was exceeded");
     };
     drop(held);
     let deadline = Instant::now() + TIMEOUT;
     while caller
         .get("/participation/v1/channels")
         .await
-        .expect("an answer")
+        .expect("the request should get a response")
         .0
         != 200
     {
-        assert!(Instant::now() < deadline, "its place is not given back");
+        assert!(Instant::now() < deadline, "the connection slot was not released");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_calls_per_connection_are_limited() {
     let network = running(&[("ORDERER_GENERAL_LIMITS_STREAMSPERCONNECTION", "3")]).await;
-    let stream = network.target().open().await.expect("a connection");
+    let stream = network
+        .target()
+        .open()
+        .await
+        .expect("the connection should succeed");
     let (_requests, mut connection) = h2::client::handshake(stream).await.expect("HTTP/2");
     let mut pings = connection.ping_pong().expect("pings");
     // Once the ping is acknowledged, the preceding SETTINGS frame has arrived too.
@@ -208,7 +228,7 @@ async fn concurrent_calls_per_connection_are_limited() {
         ping.as_mut().poll(context)
     })
     .await
-    .expect("an answer");
+    .expect("the request should get a response");
     assert_eq!(connection.max_concurrent_send_streams(), 3);
 }
 
@@ -226,7 +246,7 @@ async fn too_frequent_pings_get_enhance_your_calm() {
     let error = client
         .connection
         .await
-        .expect("no panic")
+        .expect("no task should panic")
         .expect_err("it is over");
     assert!(error.is_go_away() && error.is_remote(), "{error}");
     assert_eq!(error.reason(), Some(Reason::ENHANCE_YOUR_CALM), "{error}");
@@ -272,7 +292,7 @@ async fn silent_connections_are_closed() {
         let began = Instant::now();
         let silent = TcpStream::connect(address.to_string())
             .await
-            .expect("a connection");
+            .expect("the connection should succeed");
         let (read, took) = read_to_the_end(silent, began).await;
         assert!(read.is_empty() && bounds.contains(&took), "{address}: {took:?}");
     }
@@ -333,7 +353,11 @@ async fn stalled_handshakes_delay_others_only_until_timeout() {
     let address = network.address().to_string();
     let mut silent = Vec::new();
     for _ in 0..4 {
-        silent.push(TcpStream::connect(&address).await.expect("a connection"));
+        silent.push(
+            TcpStream::connect(&address)
+                .await
+                .expect("the connection should succeed"),
+        );
     }
     let began = Instant::now();
     drop(network.connect().await);

@@ -165,7 +165,7 @@ fn line(node: &Node, text: &str) -> String {
     node.wait_for(text, TIMEOUT);
     let log = node.log();
     let found = log.lines().find(|line| line.contains(text));
-    found.expect("it was there a moment ago").to_owned()
+    found.expect("the line should still be in the log").to_owned()
 }
 
 /// Asserts that a line has this level and logger, and ends with this text and these fields.
@@ -308,7 +308,7 @@ async fn member_addressed_by_another_id_halts_and_follows() {
     let connection = PeerConnection::open(&cluster, 0, &cluster.members[1].tls_files()).await;
     let mut call = connection.call().await;
     let sent = call.send(peer::consensus("fixture", &message)).await;
-    sent.expect("the node takes messages of a member");
+    sent.expect("the node should accept a member's messages");
     let node = &cluster.members[0].node;
     let text = "Received msg to 5, my ID is probably wrong due to out of date, cowardly halting channel=fixture node=1";
     assert_line(node, "WARN [orderer.consensus.etcdraft]", text);
@@ -337,7 +337,7 @@ async fn client_rejecting_the_certificate_is_logged() {
         .log()
         .matches("tls: bad certificate")
         .count();
-    assert!(times < 50, "said {times} times");
+    assert!(times < 50, "logged {times} times");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -363,7 +363,7 @@ async fn unknown_channel_is_logged_with_channel_and_client() {
         assert!(cluster.submit(0, envelope()).await.is_err());
     }
     let times = node.log().matches("channel does not exist").count();
-    assert!((2..90).contains(&times), "said {times} times");
+    assert!((2..90).contains(&times), "logged {times} times");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -391,7 +391,9 @@ async fn expired_client_is_logged_by_both_services() {
     let told = line(&network.node, "deliver client identity expired ");
     assert!(told.contains("WARN [common.deliver]"), "{told}");
     let (_, ago) = told.split_once("identity expired ").expect("the text");
-    let (seconds, _) = ago.split_once("s before").expect("how long");
+    let (seconds, _) = ago
+        .split_once("s before")
+        .expect("the message should contain a duration");
     assert!(seconds.parse::<f64>().is_ok(), "{told}");
 }
 

@@ -30,7 +30,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 const SENT: u32 = 25;
 
 fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Runtime::new().expect("a runtime")
+    tokio::runtime::Runtime::new().expect("the runtime should start")
 }
 
 async fn send(network: &Network, level: Acknowledge, count: u32) {
@@ -41,7 +41,10 @@ async fn send(network: &Network, level: Acknowledge, count: u32) {
         ..BroadcastOptions::default()
     };
     let answered = submit_all(&network.connect().await, options, envelopes).await;
-    assert_eq!(answered.expect("all are taken"), u64::from(count));
+    assert_eq!(
+        answered.expect("all submissions should be accepted"),
+        u64::from(count)
+    );
 }
 
 async fn send_in_vain(network: &Network, envelope: Bytes) {
@@ -216,7 +219,7 @@ fn a_removed_channel_leaves_no_series() {
             .admin()
             .remove(network.channel())
             .await
-            .expect("it is removed");
+            .expect("the channel should be removed");
     });
     scraper.wait_for("nothing of the channel", |scrape| {
         scrape.mentioning("fixture").is_empty()
@@ -462,7 +465,7 @@ fn documented() -> Documented {
             .map(str::to_owned)
             .collect();
         let twin = metrics.insert(name.trim_matches('`').to_owned(), (kind.to_owned(), labels));
-        assert_eq!(twin, None, "{name} stands there twice");
+        assert_eq!(twin, None, "{name} is listed twice");
     }
     metrics
 }
@@ -527,7 +530,7 @@ fn documented_and_dashboard_metrics_appear_in_scrape() {
                         .iter()
                         .any(|scrape| scrape.kind(bare) == Some("histogram"))
                 });
-            assert!(is_there, "{source} asks for {name}, which no node shows");
+            assert!(is_there, "{source} queries {name}, which no node exports");
         }
     }
 }
@@ -646,7 +649,7 @@ fn check_statsd(network: &str, address: &str, received: &Received) {
         cluster.join(&[0]).await;
         cluster.leader().await;
         cluster.orders(&[0], &oracle()).await;
-        let connection = cluster.connect(0).await.expect("a connection");
+        let connection = cluster.connect(0).await.expect("the connection should succeed");
         let seek = Seek::range(Position::Oldest, Position::Newest);
         let mut blocks = DeliverStream::new(&connection, cluster.signer(), seek, Resume::NEVER);
         while blocks.next().await.expect("blocks").is_some() {}
@@ -677,7 +680,10 @@ fn check_statsd(network: &str, address: &str, received: &Received) {
 #[test]
 fn statsd_is_written_over_tcp() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = listener.local_addr().expect("it has one").to_string();
+    let address = listener
+        .local_addr()
+        .expect("the socket should have an address")
+        .to_string();
     let received = Received::default();
     let text = Arc::clone(&received);
     std::thread::spawn(move || {
@@ -694,7 +700,10 @@ fn statsd_is_written_over_tcp() {
 #[test]
 fn statsd_is_written_over_udp() {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-    let address = socket.local_addr().expect("it has one").to_string();
+    let address = socket
+        .local_addr()
+        .expect("the socket should have an address")
+        .to_string();
     let received = Received::default();
     let text = Arc::clone(&received);
     std::thread::spawn(move || {

@@ -22,7 +22,7 @@ fn node(number: usize) -> NodeSpec {
         name,
         address: format!("127.0.0.1:{}", ports::free())
             .parse()
-            .expect("an address"),
+            .expect("the address should be valid"),
         admin_port: ports::free(),
         operations_port: ports::free(),
     }
@@ -44,7 +44,7 @@ struct Field {
 
 impl Field {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary folder should be created");
         let spec = NetworkSpec {
             channel: ChannelId::parse("mychannel").expect("a name"),
             orderers: organisation(OrgKind::Orderer, "OrdererMSP", "example.com"),
@@ -77,7 +77,8 @@ impl Field {
                 orderers: vec![orderer.clone()],
                 ..all.clone()
             };
-            one.write(&self.folder.path().join(name)).expect("it is written");
+            one.write(&self.folder.path().join(name))
+                .expect("the file should be writable");
         }
     }
 

@@ -57,11 +57,15 @@ fn stranger(network: &Network, folder: &Path) -> Caller {
 }
 
 async fn status(caller: &Caller, path: &str) -> u16 {
-    caller.get(path).await.expect("an answer").0
+    caller
+        .get(path)
+        .await
+        .expect("the request should get a response")
+        .0
 }
 
 async fn json(caller: &Caller, path: &str) -> (u16, Value) {
-    let (status, body) = caller.get(path).await.expect("an answer");
+    let (status, body) = caller.get(path).await.expect("the request should get a response");
     (status, serde_json::from_str(&body).expect("JSON"))
 }
 
@@ -78,7 +82,11 @@ async fn with_tls_only_probes_need_no_certificate() {
         ("/metrics", 401, 404),
         ("/elsewhere", 404, 404),
     ] {
-        assert_eq!(status(&anybody, path).await, alone, "{path} by anybody");
+        assert_eq!(
+            status(&anybody, path).await,
+            alone,
+            "{path} without a certificate"
+        );
         assert_eq!(status(&somebody, path).await, known, "{path} with a certificate");
     }
     let (_, health) = json(&anybody, "/healthz").await;
@@ -136,9 +144,15 @@ async fn new_logging_spec_applies_immediately() {
         caller
             .ask(Method::PUT, "/logspec", body)
             .await
-            .expect("an answer")
+            .expect("the request should get a response")
     };
-    let spec = async || caller.get("/logspec").await.expect("an answer").1;
+    let spec = async || {
+        caller
+            .get("/logspec")
+            .await
+            .expect("the request should get a response")
+            .1
+    };
     assert_eq!(spec().await, "{\"spec\":\"info\"}\n");
     assert!(!network.node.log().contains(" DEBU "), "{}", network.node.log());
     assert_eq!(put("debug").await, (204, String::new()));
@@ -305,7 +319,7 @@ fn ordain(connection: &Path, arguments: &[&str]) -> Output {
         .arg("-c")
         .arg(connection)
         .output()
-        .expect("ordain runs")
+        .expect("ordain should run")
 }
 
 fn stdout(output: &Output) -> String {

@@ -153,15 +153,15 @@ async fn health_check_detects_unresponsive_node() {
 /// Installed pages must link only to installed files.
 #[test]
 fn installed_pages_have_no_dead_links() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let root = folder.path().join("doc");
     let made = Command::new(packaging("pages")).arg(&root).status();
-    assert!(made.expect("it runs").success());
+    assert!(made.expect("the process should run").success());
     let mut folders = vec![root.clone()];
     let mut count = 0;
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a folder") {
-            let path = entry.expect("an entry").path();
+            let path = entry.expect("the folder entry should be readable").path();
             if path.is_symlink() {
                 continue;
             }

@@ -46,7 +46,7 @@ impl Running {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("it starts");
+            .expect("the process should start");
         let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let (sender, lines) = channel();
         std::thread::spawn(move || {
@@ -92,7 +92,7 @@ impl Running {
         let words: Vec<_> = line.split([' ', ',']).filter(|word| !word.is_empty()).collect();
         let after = |word: &str| {
             let at = words.iter().position(|other| *other == word);
-            words[at.expect("the word is there") + 1]
+            words[at.expect("the word should be in the line") + 1]
         };
         let id = after("process").parse().ok().and_then(Pid::from_raw);
         (after("on").to_owned(), id.expect("a process id"))
@@ -100,12 +100,14 @@ impl Running {
 
     fn signal(&self, signal: Signal) {
         let id = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        kill_process(id.expect("a process id"), signal).expect("a process of ours can be signalled");
+        kill_process(id.expect("a process id"), signal).expect("the child process should accept signals");
     }
 
     fn wait_for_end(&mut self) -> ExitStatus {
         wait_until("the quickstart has ended", || {
-            self.child.try_wait().expect("a child can be asked")
+            self.child
+                .try_wait()
+                .expect("the child's status should be readable")
         })
     }
 
@@ -132,7 +134,10 @@ fn wait_until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < deadline, "{what}: not within {STEP_TIME_MAX:?}");
+        assert!(
+            Instant::now() < deadline,
+            "timed out after {STEP_TIME_MAX:?} waiting for {what}"
+        );
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -144,7 +149,7 @@ fn wait_until_nobody_listens(address: &str) {
 }
 
 fn folder() -> TempDir {
-    TempDir::with_prefix("ordain-quickstart-").expect("a temporary folder")
+    TempDir::with_prefix("ordain-quickstart-").expect("a temporary folder should be created")
 }
 
 fn text_of(output: &Output) -> String {
@@ -165,7 +170,7 @@ fn second_run_continues_the_first_chain() {
     let folder = folder();
     let run = || {
         let command = &mut quickstart(folder.path(), &["--exit", "--dir", "network", "--count", "2000"]);
-        let output = command.output().expect("it runs");
+        let output = command.output().expect("the process should run");
         let text = text_of(&output);
         assert_eq!(output.status.code(), Some(0), "{text}");
         assert!(
@@ -187,7 +192,9 @@ fn second_run_continues_the_first_chain() {
 }
 
 fn run_to_end(folder: &TempDir, arguments: &[&str]) -> (Option<i32>, String) {
-    let output = quickstart(folder.path(), arguments).output().expect("it runs");
+    let output = quickstart(folder.path(), arguments)
+        .output()
+        .expect("the process should run");
     (output.status.code(), text_of(&output))
 }
 
@@ -290,7 +297,7 @@ fn node_crash_under_load_gives_clear_error() {
     let mut run = Running::start(quickstart(folder.path(), &["--count", "200000"]));
     let (_, node) = run.node();
     run.wait_for("envelopes ordered");
-    kill_process(node, Signal::KILL).expect("the node runs");
+    kill_process(node, Signal::KILL).expect("the node should be running");
     assert_eq!(run.wait_for_end().code(), Some(1));
     let text = run.stderr();
     for part in [
@@ -308,10 +315,10 @@ fn killed_node_restarts_while_others_continue() {
     let mut run = Running::start(quickstart(folder.path(), &["--nodes", "3", "--count", "0"]));
     let (address, node) = run.node();
     run.wait_for("Serving until Ctrl-C");
-    kill_process(node, Signal::KILL).expect("the node runs");
+    kill_process(node, Signal::KILL).expect("the node should be running");
     run.wait_for("orderer1 exited (killed); the other nodes continue; restarting it in 3 s");
     run.wait_for("orderer1 serves again");
-    TcpStream::connect(address).expect("it serves again");
+    TcpStream::connect(address).expect("the node should be serving again");
     run.signal(Signal::INT);
     assert_eq!(run.wait_for_end().code(), Some(0));
 }
@@ -323,8 +330,8 @@ fn unstartable_node_stays_down_with_reason() {
     let (_, node) = run.node();
     run.wait_for("Serving until Ctrl-C");
     let settings = folder.path().join("ordain-quickstart-3/orderer1/orderer.yaml");
-    std::fs::write(settings, "General: {ListenPort: none}\n").expect("it is written");
-    kill_process(node, Signal::KILL).expect("the node runs");
+    std::fs::write(settings, "General: {ListenPort: none}\n").expect("the file should be writable");
+    kill_process(node, Signal::KILL).expect("the node should be running");
     run.wait_for("orderer1 will not be restarted");
     run.wait_for("The end of ordain-quickstart-3/orderer1/orderer.log");
     run.wait_for("General.ListenPort");
@@ -371,7 +378,7 @@ fn a_killed_quickstart_leaves_no_node_behind() {
     wait_until_nobody_listens(&address);
     let output = quickstart(folder.path(), &["--count", "0", "--exit"])
         .output()
-        .expect("it runs");
+        .expect("the process should run");
     assert!(output.status.success(), "{}", text_of(&output));
 }
 
@@ -381,7 +388,7 @@ fn unrelated_folder_is_rejected_with_advice() {
     std::fs::write(folder.path().join("letter.txt"), "dear").expect("a file");
     let output = quickstart(folder.path(), &["--dir", ".", "--exit"])
         .output()
-        .expect("it runs");
+        .expect("the process should run");
     let text = text_of(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("is not empty") && text.contains("--dir"), "{text}");

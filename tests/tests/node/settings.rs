@@ -36,7 +36,7 @@ struct World {
 impl World {
     /// Creates identities whose certificates were issued `age` ago.
     fn aged(age: Duration) -> Self {
-        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
+        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder should be created");
         let org = OrgSpec::new(OrgKind::Orderer, "o.example", KeyType::P256)
             .with_node("o1", &["localhost", "127.0.0.1"]);
         let made = crypto::make(&folder.path().join("crypto"), &[org], SystemTime::now() - age);
@@ -134,7 +134,7 @@ struct Listeners {
 fn loopback() -> Address {
     format!("127.0.0.1:{}", ports::free())
         .parse()
-        .expect("an address")
+        .expect("the address should be valid")
 }
 
 impl Listeners {
@@ -305,7 +305,10 @@ async fn assert_serves(world: &World, listeners: &Listeners) {
     } else {
         Caller::plain(&listeners.operations)
     };
-    let (status, text) = operations.get("/healthz").await.expect("an answer");
+    let (status, text) = operations
+        .get("/healthz")
+        .await
+        .expect("the request should get a response");
     assert_eq!(status, 200, "{name}: operations: {text}");
 }
 
@@ -369,7 +372,7 @@ fn config_check(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -
     command
         .env("FABRIC_CFG_PATH", folder)
         .envs(variables.iter().copied());
-    command.output().expect("it runs")
+    command.output().expect("the process should run")
 }
 
 #[test]
@@ -387,7 +390,7 @@ fn config_check_exit_code_predicts_startup() {
         .find(|found| found.trim_start().starts_with(&line))
         .expect("listed");
     assert!(found.trim_end().ends_with("orderer.yaml:3"), "{found}");
-    assert!(!world.data().exists(), "nothing is made");
+    assert!(!world.data().exists(), "nothing should be created");
 
     let variable = ("ORDERER_ADMIN_TLS_CLIENTAUTHREQUIRED", "false");
     let bad = config_check(folder, &["--json"], &[variable]);
@@ -430,7 +433,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
         .with_variable("ORDERER_GENERAL_CERTRELOADINTERVAL", "50ms");
     node.start();
     let (old, new) = (world.client(true), other.client(true));
-    let old_authority = fs::read(world.tls().join("ca.crt")).expect("an authority");
+    let old_authority = fs::read(world.tls().join("ca.crt")).expect("the CA certificate should be valid");
     for address in [&listeners.general, &listeners.cluster] {
         assert!(speaks_http2(address, Some(old.clone())).await);
         assert!(!speaks_http2(address, Some(new.clone())).await);
@@ -467,7 +470,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
     assert!(
         !node.stderr().contains("bm8ga2V5IGF0IGFsbA"),
-        "what is in a key file is not told"
+        "the contents of a key file must not be printed"
     );
 }
 
@@ -501,7 +504,9 @@ async fn most_verbose_log_contains_no_secrets() {
     secrets.extend(secret_lines(&world.tls().join("server.key")));
     let keystore = fs::read_dir(world.msp().join("keystore")).expect("a folder");
     for key in keystore {
-        secrets.extend(secret_lines(&key.expect("an entry").path()));
+        secrets.extend(secret_lines(
+            &key.expect("the folder entry should be readable").path(),
+        ));
     }
     for secret in secrets {
         assert!(!printed.contains(&secret), "{secret} is printed");
@@ -511,7 +516,7 @@ async fn most_verbose_log_contains_no_secrets() {
 /// Collects the paths below a folder that grant any permission to group or others.
 fn open_to_others(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("the folder entry should be readable").path();
         let metadata = fs::symlink_metadata(&path).expect("metadata");
         if metadata.permissions().mode() & 0o077 != 0 {
             found.push(path.clone());

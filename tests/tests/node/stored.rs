@@ -19,7 +19,7 @@ async fn nodes_resume_from_data_stored_by_first_release() {
     let channels = [("solo", vec![0]), ("lone", vec![0]), ("three", all.clone())];
     let mut promises = Vec::new();
     for (name, nodes) in &channels {
-        let channel = ChannelId::parse(name).expect("a channel name");
+        let channel = ChannelId::parse(name).expect("the channel name should be valid");
         let signer = cluster.signer_of(&channel);
         let oracle = Oracle::default();
         for node in nodes {

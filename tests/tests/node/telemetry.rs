@@ -18,7 +18,7 @@ impl Collector {
     /// Starts the collector and returns it with its endpoint.
     async fn start() -> (Self, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let address = listener.local_addr().expect("the address should be valid");
         let collector = Self::default();
         let serving = collector.clone();
         tokio::spawn(async move {
@@ -44,7 +44,7 @@ impl Collector {
                 let spans = scope["spans"].as_array().expect("spans");
                 self.0
                     .lock()
-                    .expect("nothing panics under it")
+                    .expect("the lock should not be poisoned")
                     .extend(spans.iter().cloned());
             }
         }
@@ -56,7 +56,7 @@ impl Collector {
     fn traces(&self) -> Vec<BTreeMap<String, Value>> {
         let mut traces = BTreeMap::<String, BTreeMap<String, Value>>::new();
         let text = |value: &Value| value.as_str().expect("a text").to_owned();
-        for span in &*self.0.lock().expect("nothing panics under it") {
+        for span in &*self.0.lock().expect("the lock should not be poisoned") {
             let trace = traces.entry(text(&span["traceId"])).or_default();
             trace.insert(text(&span["name"]), span.clone());
         }
@@ -152,7 +152,10 @@ async fn envelope_is_traced_from_broadcast_to_deliver() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hanging_collector_does_not_slow_ordering() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let endpoint = format!("http://{}/v1/traces", listener.local_addr().expect("an address"));
+    let endpoint = format!(
+        "http://{}/v1/traces",
+        listener.local_addr().expect("the address should be valid")
+    );
     let held = tokio::spawn(async move {
         let mut held = Vec::new();
         while let Ok((stream, _)) = listener.accept().await {

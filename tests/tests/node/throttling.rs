@@ -36,7 +36,7 @@ async fn rate(network: &Network, time: Duration) -> f64 {
     let count = answered.load(Ordering::Relaxed);
     let took = began.elapsed();
     for stream in streams {
-        stream.await.expect("no panic");
+        stream.await.expect("no task should panic");
     }
     f64::from(u32::try_from(count).expect("a count")) / took.as_secs_f64()
 }
@@ -91,7 +91,7 @@ async fn hundred_messages_at_rate_twenty_take_about_five_seconds() {
     let began = Instant::now();
     let options = BroadcastOptions::default();
     let answered = broadcast::submit_all(&network.connect().await, options, envelopes).await;
-    assert_eq!(answered.expect("all are taken"), 100);
+    assert_eq!(answered.expect("all submissions should be accepted"), 100);
     let took = began.elapsed().as_secs_f64();
     assert!((4.0..=9.0).contains(&took), "{took} s");
 }

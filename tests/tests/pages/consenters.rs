@@ -32,7 +32,7 @@ struct Network {
 impl Network {
     /// Starts the nodes of `ordain network init`, without a channel.
     fn new(count: usize, options: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary folder should be created");
         let nodes: Vec<_> = (0..count)
             .map(|_| format!("127.0.0.1:{}", ports::free()))
             .collect();
@@ -110,7 +110,10 @@ impl Network {
                 msp_id: "OrdererMSP".to_owned(),
                 certificate: fs::read(folder.join(certificate(of))).expect("a file").into(),
             };
-            (address.parse::<Address>().expect("an address"), enrolment)
+            (
+                address.parse::<Address>().expect("the address should be valid"),
+                enrolment,
+            )
         });
         let edited = move_to_bft(config.config().clone(), &identities.collect::<Vec<_>>());
         let update = compute_update("mychannel", config.config(), &edited.expect("a config"));
@@ -128,10 +131,10 @@ impl Network {
         let block = fs::read(folder.join(block)).expect("the block");
         let joined = async {
             let admin = file.admins().expect("admin listeners").remove(node - 1);
-            admin.join(block.into()).await.expect("the node joins");
+            admin.join(block.into()).await.expect("the node should join");
         };
         tokio::runtime::Runtime::new()
-            .expect("a runtime")
+            .expect("the runtime should start")
             .block_on(joined);
     }
 

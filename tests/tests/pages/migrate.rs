@@ -66,7 +66,7 @@ fn step(command: &str) -> Step {
 
 #[test]
 fn page_commands_migrate_a_channel_that_keeps_ordering() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let old = folder.path().join("production");
     let variables = [
         ("PORT", ports::free().to_string()),
@@ -91,7 +91,7 @@ fn listing(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let mut found = Vec::new();
     let entries = fs::read_dir(folder).expect("a folder");
     for entry in entries {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("the folder entry should be readable").path();
         if path.is_dir() {
             found.extend(listing(&path));
         } else {

@@ -66,7 +66,10 @@ async fn node_responds_at_every_documented_route() {
     let shows = Some((tls.certificate.as_path(), tls.key.as_path()));
     let caller = Caller::tls(&cluster.members[0].addresses().operations, &tls.authority, shows);
     for path in paths {
-        let (status, body) = caller.get(&path).await.expect("an answer");
+        let (status, body) = caller
+            .get(&path)
+            .await
+            .expect("the request should get a response");
         assert_eq!(status, 200, "{path}: {body}");
         if path == "/metrics" {
             let height = "ledger_blockchain_height{channel=\"fixture\"}";
@@ -89,7 +92,7 @@ fn metrics(text: &str) -> BTreeSet<String> {
 /// Collects the string literals of all files below a folder, converting statsd's dots to Prometheus style.
 fn literals(folder: &Path, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("the folder entry should be readable").path();
         if path.is_dir() {
             literals(&path, found);
         } else {
@@ -124,7 +127,7 @@ fn alerts_with_a_line() -> Vec<(String, Vec<String>)> {
     let page = read(TROUBLESHOOTING);
     let rows = page.lines().filter_map(|line| line.strip_prefix("| <a id=\""));
     let alert = |row: &str| {
-        let (id, rest) = row.split_once("\"></a>").expect("a place to link to");
+        let (id, rest) = row.split_once("\"></a>").expect("the row should have an anchor");
         let mut cells = rest.split(" |");
         let name = cells.next().expect("a name");
         assert_eq!(id, name.to_lowercase());

@@ -10,7 +10,7 @@ const PORTS: [&str; 3] = ["9054", "9055", "8080"];
 #[test]
 fn page_commands_sell_and_buy_a_file() {
     assert!(binaries::agent().exists());
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let free = PORTS.map(|port| (port, ports::free().to_string()));
     let agents = format!(
         "--agents={} --nodes 127.0.0.1:{}",

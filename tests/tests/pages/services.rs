@@ -16,7 +16,7 @@ const LISTENERS: &str = "ORDAIN_AGENT_CHANNEL_LISTENERS";
 #[test]
 fn page_commands_complete_a_payment_and_a_vote() {
     assert!(binaries::agent().exists());
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let secret = folder.path().join("webhook.secret");
     fs::write(&secret, "s".repeat(64)).expect("a secret");
     let webhook = format!(

@@ -13,7 +13,7 @@ const BLOCKS_MAX: usize = 5;
 fn page_commands_create_a_two_organisation_channel() {
     let steps = page::read("start.md");
     assert!(steps.len() <= BLOCKS_MAX, "{} blocks", steps.len());
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let mut shell = Shell::start(folder.path(), &[]);
     let printed: String = steps.iter().map(|step| shell.step(step)).collect();
     for text in ["hello", "and again", "Org1MSP"] {
@@ -22,7 +22,10 @@ fn page_commands_create_a_two_organisation_channel() {
     let file = ConnectionFile::read(&folder.path().join("my-network/connection.json"));
     let node = file.expect("the connection file").orderers.remove(0);
     let ports = [Some(node.address), node.admin, node.operations].map(|address| {
-        let address: Address = address.expect("an address").parse().expect("an address");
+        let address: Address = address
+            .expect("the address should be valid")
+            .parse()
+            .expect("the address should be valid");
         address.port()
     });
     page::wait_until_listening(true, &ports);
@@ -35,7 +38,7 @@ const HELLO_IN_BASE64: &str = "\"aGVsbG8=\"";
 
 #[test]
 fn network_init_prints_working_commands() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let mut shell = Shell::start(folder.path(), &[]);
     let mut run = |command: String| {
         shell.step(&Step {
@@ -71,7 +74,7 @@ fn network_init_prints_working_commands() {
 
 #[test]
 fn log_level_is_shown_and_changed_at_runtime() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let mut shell = Shell::start(folder.path(), &[]);
     let mut run = |command: String| {
         shell.step(&Step {

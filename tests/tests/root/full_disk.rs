@@ -32,7 +32,7 @@ fn mount_small(folder: &Path, size: &str) {
         .status();
     assert!(
         mounted.expect("mount runs").success(),
-        "cannot mount a tmpfs; is this a container without the right?"
+        "cannot mount a tmpfs; does this container lack mount privileges?"
     );
 }
 
@@ -59,8 +59,8 @@ pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
     orders(&network.connect().await, &network.signer()).await;
     let before = entries(&network.connect().await, &network.signer()).await;
 
-    let free =
-        orderer::server::disk_guard::free_bytes(&network.data_folder()).expect("the file system answers");
+    let free = orderer::server::disk_guard::free_bytes(&network.data_folder())
+        .expect("the free space should be readable");
     let free = usize::try_from(free).expect("64 MB at most");
     // This leaves 25 MB, between the stop threshold and the resume threshold.
     take(&fillers[0], free - 25 * MB);
@@ -69,7 +69,7 @@ pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
     network.node.wait_for("intake stops: ", TIMEOUT);
     assert_refused_for_room(&network).await;
     let now = entries(&network.connect().await, &network.signer()).await;
-    assert!(now.is_superset(&before), "blocks are read all the same");
+    assert!(now.is_superset(&before), "blocks should still be readable");
 
     fs::remove_file(&fillers[1]).expect("removed");
     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -92,7 +92,7 @@ async fn assert_refused_for_room(network: &Network) {
             assert_eq!(Status::try_from(status), Ok(Status::ServiceUnavailable));
             assert_says_no_room(&info);
         }
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a rejection, got {other:?}"),
     }
 }
 
@@ -145,7 +145,7 @@ pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
     let others = [(full + 1) % 3, (full + 2) % 3];
     let folder = cluster.members[full].data_folder();
     let filler = folder.join("filler");
-    let free = orderer::server::disk_guard::free_bytes(&folder).expect("the file system answers");
+    let free = orderer::server::disk_guard::free_bytes(&folder).expect("the free space should be readable");
     take(&filler, usize::try_from(free).expect("64 MB at most") - 15 * MB);
     cluster.members[full].node.wait_for("intake stops: ", TIMEOUT);
     cluster.leader_other_than(full).await;
@@ -157,7 +157,11 @@ pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
     oracle.refused(&envelope, &info);
     load.goes_on(GOES_ON).await;
     cluster.orders(&others, &oracle).await;
-    let height = cluster.info(others[0]).await.expect("an answer").height;
+    let height = cluster
+        .info(others[0])
+        .await
+        .expect("the request should get a response")
+        .height;
     cluster.until_height(full, height).await;
 
     fs::remove_file(&filler).expect("removed");
@@ -252,7 +256,7 @@ async fn assert_paused(network: &Network) {
                 (Ok(Status::ServiceUnavailable), text)
             );
         }
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a rejection, got {other:?}"),
     }
 }
 

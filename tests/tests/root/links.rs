@@ -84,7 +84,7 @@ pub(crate) async fn isolated_follower_catches_up_without_disrupting_leader() {
     assert_eq!(
         cluster.leader().await,
         leader,
-        "the one that comes back overthrows nobody"
+        "the returning node should not depose the leader"
     );
     cluster.assert_converged(&all, &oracle).await;
 }
@@ -123,7 +123,7 @@ pub(crate) async fn slow_follower_link_does_not_delay_others() {
     // Heartbeats are not queued behind blocks, so the slow follower keeps its leader.
     let log = cluster.members[slow].node.log();
     assert!(!log.contains("-> 0 channel"), "{log}");
-    assert_eq!(cluster.leader().await, leader, "the leader stays");
+    assert_eq!(cluster.leader().await, leader, "the leader should not change");
     net.speed_up(slow);
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
@@ -142,7 +142,7 @@ pub(crate) async fn a_leader_behind_slow_links_keeps_leading() {
     };
     let load = Load::start(&cluster, &[leader], &oracle, spec);
     load.goes_on(GOES_ON).await;
-    assert_eq!(cluster.leader().await, leader, "the leader stays");
+    assert_eq!(cluster.leader().await, leader, "the leader should not change");
     net.speed_up(leader);
     load.goes_on(GOES_ON).await;
     load.stop().await;

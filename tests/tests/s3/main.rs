@@ -18,7 +18,11 @@ use tests::oracle::Oracle;
 
 /// Asserts that ordering continues, the node reports the archive problem, and no unarchived block is pruned.
 async fn assert_waits(cluster: &Cluster, oracle: &Oracle) {
-    let height = cluster.info(0).await.expect("an answer").height;
+    let height = cluster
+        .info(0)
+        .await
+        .expect("the request should get a response")
+        .height;
     cluster.grow(0, 6, oracle).await;
     let said = cluster
         .until_retention(0, "trouble", |said| said.trouble.is_some())
@@ -29,7 +33,11 @@ async fn assert_waits(cluster: &Cluster, oracle: &Oracle) {
 
 /// Waits until all eligible blocks are pruned.
 async fn assert_catches_up(cluster: &Cluster) {
-    let height = cluster.info(0).await.expect("an answer").height;
+    let height = cluster
+        .info(0)
+        .await
+        .expect("the request should get a response")
+        .height;
     let pruned = async || {
         cluster
             .ordain_at(0, &["channel", "prune", "fixture"])
@@ -134,7 +142,7 @@ async fn wrong_settings_are_reported_and_new_prefix_stops_pruning() {
         ),
     ] {
         let mut check = cluster.orderer_command(0, &["config", "check"]);
-        let printed = ended_with(0, &check.env(name, value).output().expect("orderer runs"));
+        let printed = ended_with(0, &check.env(name, value).output().expect("orderer should run"));
         assert!(printed.contains(expected), "{printed}");
     }
 
@@ -193,7 +201,10 @@ async fn memory_stays_flat_while_blocks_are_archived_and_read_back() {
 
     restart(&mut cluster);
     cluster.leader().await;
-    let (connection, began) = (cluster.connect(0).await.expect("a connection"), Instant::now());
+    let (connection, began) = (
+        cluster.connect(0).await.expect("the connection should succeed"),
+        Instant::now(),
+    );
     let mut stream = DeliverStream::new(
         &connection,
         signer,

@@ -87,7 +87,11 @@ impl Server {
     }
 
     pub(crate) fn kill(&mut self) {
-        self.process.take().expect("it runs").kill().expect("killed");
+        self.process
+            .take()
+            .expect("the process should run")
+            .kill()
+            .expect("killed");
     }
 
     fn make_bucket(&self) {
@@ -103,8 +107,8 @@ impl Server {
             shell.stdin.take().expect("piped"),
             "s3.bucket.create -name {BUCKET}"
         )
-        .expect("it reads");
-        assert!(shell.wait().expect("it ends").success());
+        .expect("the shell should read its input");
+        assert!(shell.wait().expect("the operation should finish").success());
     }
 }
 
@@ -148,7 +152,7 @@ pub(crate) struct Relay {
 impl Relay {
     pub(crate) async fn before(server: SocketAddr) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let address = listener.local_addr().expect("the address should be valid");
         let fault = Arc::new(watch::Sender::new(Fault::None));
         let faults = Arc::clone(&fault);
         tokio::spawn(async move {

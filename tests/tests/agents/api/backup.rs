@@ -14,7 +14,7 @@ async fn pays_on(books: &Books) {
 
 #[test]
 fn online_backup_restores_the_agents_funds() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut agents = MEMBERS.map(|name| members.agent(name));
@@ -22,7 +22,9 @@ fn online_backup_restores_the_agents_funds() {
     agents.iter().for_each(Agent::wait_until_ready);
     let id = runtime.block_on(async {
         let [bank, north, _] = &agents;
-        begin(&members, bank).await.expect("a setup and money");
+        begin(&members, bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         open(north, "south", [DEPOSIT, 0]).await
     });
     let (books, is_over) = (Arc::<Books>::default(), Arc::<AtomicBool>::default());
@@ -37,7 +39,8 @@ fn online_backup_restores_the_agents_funds() {
     runtime.block_on(pays_on(&books));
     is_over.store(true, Ordering::Relaxed);
     let paid = runtime.block_on(async { timeout(TIMEOUT, paying).await });
-    paid.expect("the last payment is made").expect("no panic");
+    paid.expect("the last payment should complete")
+        .expect("no task should panic");
 
     agents[1].kill();
     let key = fs::read(agents[1].key_file()).expect("a key");

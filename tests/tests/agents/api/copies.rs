@@ -23,7 +23,9 @@ fn start(runtime: &Runtime) -> (Members, [Agent; 3], String) {
     agents.iter().for_each(Agent::wait_until_ready);
     let id = runtime.block_on(async {
         let [bank, north, _] = &agents;
-        begin(&members, bank).await.expect("a setup and money");
+        begin(&members, bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         open(north, "south", [DEPOSIT, 0]).await
     });
     (members, agents, id)
@@ -53,16 +55,21 @@ async fn pay_five(agent: &Agent, id: &str) -> String {
     let paying = async {
         let answers = api.pay(stream::iter([request])).await;
         let answer = answers.expect("answers").into_inner().message().await;
-        answer.expect("an answer").expect("an answer").results[0]
+        answer
+            .expect("the request should get a response")
+            .expect("the request should get a response")
+            .results[0]
             .error
             .clone()
     };
-    timeout(TIMEOUT, paying).await.expect("an answer in time")
+    timeout(TIMEOUT, paying)
+        .await
+        .expect("the response should arrive in time")
 }
 
 #[test]
 fn stale_copy_closes_with_newest_state_and_pays_again() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, mut agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
     let (records, old) = (agents[1].records(), folder.path().join("old"));
@@ -99,7 +106,7 @@ fn stale_copy_closes_with_newest_state_and_pays_again() {
 
 #[test]
 fn concurrent_copy_is_reported_and_cannot_pay() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, mut agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
     agents[1].kill();
@@ -118,7 +125,11 @@ fn concurrent_copy_is_reported_and_cannot_pay() {
         };
         until("the copy says that the original runs", is_told).await;
         assert!(pay_five(&second, &id).await.contains("another agent"));
-        assert_eq!(pay_five(&agents[1], &id).await, "", "the original goes on");
+        assert_eq!(
+            pay_five(&agents[1], &id).await,
+            "",
+            "the original should keep working"
+        );
         let is_told = async || {
             findings(&agents[1])
                 .await
@@ -130,7 +141,7 @@ fn concurrent_copy_is_reported_and_cannot_pay() {
 
 #[test]
 fn trial_restore_closes_nothing_while_original_runs() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
     let backup = folder.path().join("backup");
@@ -157,7 +168,7 @@ fn trial_restore_closes_nothing_while_original_runs() {
 /// South's application is offline when the payments arrive, and its agent restarts before the application reads them.
 #[test]
 fn payments_can_be_read_by_number_after_a_restart() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (_members, mut agents, id) = start(&runtime);
     for _ in 0..3 {
         assert_eq!(runtime.block_on(pay_five(&agents[1], &id)), "");
@@ -183,7 +194,7 @@ fn payments_can_be_read_by_number_after_a_restart() {
         let payments = answers
             .message()
             .await
-            .expect("an answer")
+            .expect("the request should get a response")
             .expect("payments")
             .payments;
         let numbers: Vec<_> = payments.iter().filter_map(|payment| payment.number).collect();

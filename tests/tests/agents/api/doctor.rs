@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn guard_doctor_reports_unknown_organisation() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
@@ -21,11 +21,17 @@ fn guard_doctor_reports_unknown_organisation() {
 
 #[test]
 fn agent_without_its_only_orderer_warns_and_is_not_ready() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
-    let operations = Caller::plain(&bank.operations().to_string().parse().expect("an address"));
+    let operations = Caller::plain(
+        &bank
+            .operations()
+            .to_string()
+            .parse()
+            .expect("the address should be valid"),
+    );
     let status = async || operations.get("/readyz").await.expect("a response").0;
     bank.launch();
     bank.wait_until_ready();

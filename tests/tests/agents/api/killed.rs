@@ -63,7 +63,7 @@ async fn close(members: &Members, north: &Agent, ids: &[String; 2]) -> Result<[u
 
 #[test]
 fn payments_count_once_with_agents_killed_fifty_times() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut agents = MEMBERS.map(|name| members.agent(name));
@@ -71,7 +71,9 @@ fn payments_count_once_with_agents_killed_fifty_times() {
     agents.iter().for_each(Agent::wait_until_ready);
     let ids = runtime.block_on(async {
         let [bank, north, _] = &agents;
-        begin(&members, bank).await.expect("a setup and money");
+        begin(&members, bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         let to_south = open(north, "south", [DEPOSIT, 0]).await;
         [to_south, open(bank, "north", [0, DEPOSIT]).await]
     });
@@ -91,9 +93,9 @@ fn payments_count_once_with_agents_killed_fifty_times() {
 
     runtime.block_on(async {
         let paid = timeout(TIMEOUT, join_all(payers)).await;
-        paid.expect("the last payments are made")
+        paid.expect("the last payments should complete")
             .into_iter()
-            .for_each(|payer| payer.expect("no panic"));
+            .for_each(|payer| payer.expect("no task should panic"));
         let closed = timeout(TIMEOUT, close(&members, &agents[1], &ids)).await;
         let [bank, north, south] = closed.expect("closed in time").expect("closed");
         books[0].check(south);

@@ -116,7 +116,7 @@ async fn connect(address: &str) -> Option<Api> {
 
 async fn transport(address: &str) -> Option<Channel> {
     let target = Target {
-        address: address.parse().expect("an address"),
+        address: address.parse().expect("the address should be valid"),
         tls: None,
     };
     let connection = target.connect().await.ok()?;
@@ -125,7 +125,7 @@ async fn transport(address: &str) -> Option<Channel> {
 
 /// Connects to a running agent.
 async fn api(agent: &Agent) -> Api {
-    connect(agent.api()).await.expect("it serves")
+    connect(agent.api()).await.expect("the agent should be serving")
 }
 
 /// Polls a condition that depends on other processes until it is true.
@@ -136,7 +136,7 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
         }
     };
     let held = timeout(TIMEOUT, held).await;
-    assert!(held.is_ok(), "not within {TIMEOUT:?}: {what}");
+    assert!(held.is_ok(), "timed out after {TIMEOUT:?} waiting for {what}");
 }
 
 /// Pays continuously, reconnecting as needed, until `is_over` is set.
@@ -188,11 +188,13 @@ async fn open(agent: &Agent, partner: &str, [own, theirs]: [u64; 2]) -> String {
         loop {
             match api.open_payment_channel(request.clone()).await {
                 Err(status) if is_early(status.message()) => sleep(PAUSE).await,
-                opened => return opened.expect("it opens").into_inner().id,
+                opened => return opened.expect("the payment channel should open").into_inner().id,
             }
         }
     };
-    timeout(TIMEOUT, opened).await.expect("it opens in time")
+    timeout(TIMEOUT, opened)
+        .await
+        .expect("the payment channel should open in time")
 }
 
 /// Submits the channel's setup and funds north.

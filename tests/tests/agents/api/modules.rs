@@ -36,7 +36,7 @@ impl Module for Names {
 
 async fn send(member: &Member, name: &[u8]) -> Result<Code, MessageError> {
     let sent = timeout(TIMEOUT, member.submit_message("names", name)).await;
-    sent.expect("it comes into a block")
+    sent.expect("the message should be ordered")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,15 +80,18 @@ async fn module_message_returns_code_and_effects_are_readable() {
 
 #[test]
 fn builtin_modules_are_readable_and_reject_messages() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
     bank.launch();
     bank.wait_until_ready();
     let count = runtime.block_on(async {
-        begin(&members, &bank).await.expect("a setup and money");
-        let mut client = ModulesClient::new(transport(bank.api()).await.expect("it serves"));
+        begin(&members, &bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
+        let mut client =
+            ModulesClient::new(transport(bank.api()).await.expect("the agent should be serving"));
         let kind = Some(asset_message::Kind::Issue(Issue::default()));
         let issue = SubmitMessageRequest {
             channel: String::new(),

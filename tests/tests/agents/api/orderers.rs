@@ -29,7 +29,7 @@ const OWN: u64 = 100_000;
 type Made = Arc<Mutex<BTreeSet<String>>>;
 
 fn count(made: &Made) -> usize {
-    made.lock().expect("no panic").len()
+    made.lock().expect("no task should panic").len()
 }
 
 /// Transfers continuously, reconnecting as needed, until `is_over` is set.
@@ -53,7 +53,7 @@ async fn keep_transferring(agent: String, from: &str, to: String, made: Made, is
             if api.transfer(transfer).await.is_err() {
                 break; // the transfer may still be ordered, so it is not retried
             }
-            made.lock().expect("no panic").insert(note);
+            made.lock().expect("no task should panic").insert(note);
         }
         sleep(PAUSE).await;
     }
@@ -145,11 +145,15 @@ async fn check(members: &Members, agent: &Agent, made: &Made, books: &Books) {
     books.check(received);
     let missing: Vec<_> = made
         .lock()
-        .expect("no panic")
+        .expect("no task should panic")
         .difference(&notes)
         .cloned()
         .collect();
-    assert_eq!(missing, Vec::<String>::new(), "they were reported as made");
+    assert_eq!(
+        missing,
+        Vec::<String>::new(),
+        "confirmed transfers should be booked"
+    );
     let assets = api.list_assets(ChannelRequest::default()).await;
     let total = assets.expect("assets").into_inner().assets[0].total;
     let sum: u64 = balances(members, &mut api).await.expect("balances").iter().sum();
@@ -158,7 +162,7 @@ async fn check(members: &Members, agent: &Agent, made: &Made, books: &Books) {
 
 #[test]
 fn funds_move_once_despite_repeatedly_killed_leader() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::with_nodes(NODES);
     runtime.block_on(members.start());
     runtime.block_on(leader(&members));
@@ -167,7 +171,9 @@ fn funds_move_once_despite_repeatedly_killed_leader() {
     agents.iter().for_each(Agent::wait_until_ready);
     let id = runtime.block_on(async {
         let [bank, north, _] = &agents;
-        begin(&members, bank).await.expect("a setup and money");
+        begin(&members, bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         for name in MEMBERS {
             let issued = issue(&mut api(bank).await, account(&members, name), OWN).await;
             issued.expect("money");
@@ -201,15 +207,15 @@ fn funds_move_once_despite_repeatedly_killed_leader() {
 
     runtime.block_on(async {
         let moved = timeout(TIMEOUT, join_all(moving)).await;
-        let moved = moved.expect("the last ones are made").into_iter();
-        moved.for_each(|moved| moved.expect("no panic"));
+        let moved = moved.expect("the last transfers should complete").into_iter();
+        moved.for_each(|moved| moved.expect("no task should panic"));
         let finish = PaymentChannelRequest {
             id,
             ..PaymentChannelRequest::default()
         };
         let mut north = api(&agents[1]).await;
         let finished = timeout(TIMEOUT, north.finish_payment_channel(finish)).await;
-        finished.expect("in time").expect("it ends");
+        finished.expect("in time").expect("the operation should finish");
         come_to_rest(&agents).await;
         for agent in &agents {
             check(&members, agent, &made, &books).await;

@@ -19,7 +19,7 @@ fn start<const N: usize>(runtime: &Runtime, names: [&str; N]) -> (Members, [Agen
     agents.iter().for_each(Agent::wait_until_ready);
     runtime
         .block_on(begin(&members, &agents[0]))
-        .expect("a setup and money");
+        .expect("the setup and the initial funding should succeed");
     (members, agents)
 }
 
@@ -38,7 +38,10 @@ fn prune(members: &Members, bank: &Agent) {
         "--last-copy",
         "-c",
     ]);
-    let output = command.arg(members.connection()).output().expect("it starts");
+    let output = command
+        .arg(members.connection())
+        .output()
+        .expect("the process should start");
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -50,7 +53,7 @@ fn printed(agent: &Agent, arguments: &[&str]) -> String {
 
 #[test]
 fn restored_agent_recovers_its_payments_on_a_pruned_channel() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, [bank, mut north, _south]) = start(&runtime, MEMBERS);
     runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
     prune(&members, &bank);
@@ -87,7 +90,7 @@ fn restored_agent_recovers_its_payments_on_a_pruned_channel() {
 
 #[test]
 fn new_agent_starts_from_another_members_verified_snapshot() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, [bank]) = start(&runtime, ["bank"]);
     prune(&members, &bank);
     let folder = tempfile::tempdir().expect("a folder");

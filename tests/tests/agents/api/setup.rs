@@ -10,14 +10,16 @@ use super::*;
 
 #[test]
 fn setup_stranding_stake_or_stopping_agents_is_rejected() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
     bank.launch();
     bank.wait_until_ready();
     runtime.block_on(async {
-        begin(&members, &bank).await.expect("a setup and money");
+        begin(&members, &bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         let mut api = api(&bank).await;
         issue(&mut api, account(&members, "bank"), 100)
             .await
@@ -39,7 +41,7 @@ fn setup_stranding_stake_or_stopping_agents_is_rejected() {
 
 #[test]
 fn ineffective_signature_is_added_with_warning() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");

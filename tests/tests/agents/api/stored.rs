@@ -88,7 +88,7 @@ fn payment_channels(agent: &Agent) -> Vec<Value> {
 
 #[test]
 fn agents_resume_from_folders_of_first_release() {
-    let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
+    let folder = TempDir::with_prefix("ordain-").expect("a temporary folder should be created");
     let mut agents = unpack(folder.path());
     let own = folder.path().join("orderer1");
     let mut node = Node::new(&own).within(&["env", "-C", own.to_str().expect("text")]);

@@ -60,7 +60,10 @@ impl Market {
         for members in &mut channels {
             members.start().await;
         }
-        let guard = channels[0].settings("bank").listen.expect("an address");
+        let guard = channels[0]
+            .settings("bank")
+            .listen
+            .expect("the address should be valid");
         let mut agents = MEMBERS.map(|name| {
             let agent = channels[0].agent(name);
             agent.tell(&match name {
@@ -153,7 +156,7 @@ impl Market {
 
 #[test]
 fn swaps_survive_killed_agents_restore_and_declined_opening() {
-    Runtime::new().expect("a runtime").block_on(async {
+    Runtime::new().expect("the runtime should start").block_on(async {
         let mut market = Market::start().await;
         market.open().await;
         let north = &market.agents[1];

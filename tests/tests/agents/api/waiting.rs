@@ -10,13 +10,16 @@ async fn received(south: &Agent) -> u64 {
         .await
         .list_payment_channels(ChannelRequest::default())
         .await;
-    let channels = answer.expect("an answer").into_inner().payment_channels;
+    let channels = answer
+        .expect("the request should get a response")
+        .into_inner()
+        .payment_channels;
     channels.first().map_or(0, |channel| channel.balances[0].own)
 }
 
 #[test]
 fn payment_to_unresponsive_partner_reports_its_outcome() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut agents = MEMBERS.map(|name| members.agent(name));
@@ -24,7 +27,9 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
     agents.iter().for_each(Agent::wait_until_ready);
     runtime.block_on(async {
         let [bank, north, _] = &agents;
-        begin(&members, bank).await.expect("a setup and money");
+        begin(&members, bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         open(north, "south", [DEPOSIT, 0]).await
     });
     let send = |amount| ["payment", "send", "south", amount, "--timeout", "4s"];

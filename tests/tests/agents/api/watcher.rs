@@ -135,7 +135,7 @@ fn code<T>(answer: Result<T, Status>) -> Result<(), Code> {
 }
 
 async fn watcher(agent: &Agent) -> WatcherClient<Channel> {
-    WatcherClient::new(transport(agent.api()).await.expect("it serves"))
+    WatcherClient::new(transport(agent.api()).await.expect("the agent should be serving"))
 }
 
 async fn stop(agent: &Agent, id: String) -> Result<(), Code> {
@@ -151,7 +151,7 @@ async fn stop(agent: &Agent, id: String) -> Result<(), Code> {
 pub(super) async fn next<T>(stream: &mut Streaming<T>) -> Option<T> {
     timeout(TIMEOUT, stream.message())
         .await
-        .expect("it comes")
+        .expect("the event should arrive")
         .unwrap()
 }
 
@@ -164,7 +164,7 @@ fn start(runtime: &Runtime, name: &str, setting: &str) -> (Members, [Agent; 2]) 
     agents.iter_mut().for_each(Agent::launch);
     agents.iter().for_each(Agent::wait_until_ready);
     let begun = runtime.block_on(begin(&members, &agents[0]));
-    begun.expect("a setup and money");
+    begun.expect("the setup and the initial funding should succeed");
     (members, agents)
 }
 
@@ -195,7 +195,7 @@ async fn check_subs_and_preimages(pair: &Pair, agent: &Agent) {
 /// North cheats through the bank's agent, to which it has published state 1 only.
 #[test]
 fn published_state_refutes_old_one_after_kill() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, [bank, mut south]) = start(&runtime, "south", "UnknownPaymentChannels: leave");
     let pair = Pair::new(&members);
     runtime.block_on(async {
@@ -269,7 +269,7 @@ fn published_state_refutes_old_one_after_kill() {
 /// South is offline while north closes with state 1 and makes a move from there.
 #[test]
 fn late_refutation_ends_the_event_stream_after_the_move() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, [bank, mut south]) = start(&runtime, "south", "UnknownPaymentChannels: leave");
     let mut pair = Pair::new(&members);
     pair.params.app = Some(nim::game(5));
@@ -334,7 +334,7 @@ fn late_refutation_ends_the_event_stream_after_the_move() {
 /// The leader has to start from four stones, so the follower wins by responding to its move.
 #[test]
 fn game_program_is_played_on_the_channel() {
-    Runtime::new().expect("a runtime").block_on(async {
+    Runtime::new().expect("the runtime should start").block_on(async {
         let mut members = Members::new();
         members.start().await;
         let (bank, south) = (members.member("bank").await, members.member("south").await);
@@ -380,13 +380,14 @@ fn game_program_is_played_on_the_channel() {
 
 #[test]
 fn closes_are_streamed_listed_and_counted_after_kill() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, [bank, mut north]) = start(&runtime, "north", "");
     let mut history = runtime.block_on(async {
         issue(&mut api(&bank).await, account(&members, "bank"), 100)
             .await
             .unwrap();
-        let mut client = ArbitratorClient::new(transport(bank.api()).await.expect("it serves"));
+        let mut client =
+            ArbitratorClient::new(transport(bank.api()).await.expect("the agent should be serving"));
         let request = ReadClosedChannelsRequest {
             follow: true,
             ..ReadClosedChannelsRequest::default()

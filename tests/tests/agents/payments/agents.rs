@@ -17,7 +17,12 @@ async fn wake(member: &Member, beats: u64) -> u64 {
     };
     let key = format!("wake/{until_beat}");
     let submitted = member.submitter().submit(key.as_bytes(), clock::NAME, &message);
-    assert_eq!(in_time(submitted).await.expect("an answer"), Code::Ok);
+    assert_eq!(
+        in_time(submitted)
+            .await
+            .expect("the request should get a response"),
+        Code::Ok
+    );
     until_beat
 }
 
@@ -48,7 +53,7 @@ async fn digests_match_at_each_beat_including_late_starter() {
     let last = wake(&bank, 10).await;
     while beat(&bank) < last {
         let transfer = in_time(north.transfer(bank.account(), EURO, 1, "")).await;
-        assert_eq!(transfer.expect("an answer"), Code::Ok);
+        assert_eq!(transfer.expect("the request should get a response"), Code::Ok);
     }
     let said = said(&bank);
     assert!(said.len() as u64 >= last);
@@ -122,5 +127,5 @@ async fn agent_missing_a_module_reports_it_without_affecting_others() {
     assert!(trouble().contains("from block 2 on"), "{}", trouble());
     assert_eq!(south.replica().position().borrow().height, 2);
     let issued = in_time(bank.issue(EURO, bank.account(), 1)).await;
-    assert_eq!(issued.expect("an answer"), Code::Ok);
+    assert_eq!(issued.expect("the request should get a response"), Code::Ok);
 }

@@ -14,7 +14,7 @@ use super::*;
 
 fn is_gone(member: &Member, id: &Bytes) -> bool {
     let channel = member.replica().read(|state| payment_channel(state, id));
-    channel.expect("a state").is_none()
+    channel.expect("the state should be readable").is_none()
 }
 
 /// No other messages are sent, so the payout is driven only by the ticks of two of the three agents.
@@ -90,7 +90,7 @@ async fn guard_refutes_old_state_while_members_are_offline() {
     let north = members.member("north").await;
     in_time(set_up(&members, &bank, &["bank"])).await;
     let issued = in_time(bank.issue(EURO, north.account(), 1000)).await;
-    assert_eq!(issued.expect("an answer"), Code::Ok);
+    assert_eq!(issued.expect("the request should get a response"), Code::Ok);
     until(|| balance(&north) == 1000).await;
 
     let id = open(&north, "south", 600).await;
@@ -102,8 +102,13 @@ async fn guard_refutes_old_state_while_members_are_offline() {
     north.stop().await;
     let cheat = close_with(&members, &id, old);
     let submitted = bank.submitter().submit(b"cheat", settlement::NAME, &cheat);
-    assert_eq!(in_time(submitted).await.expect("an answer"), Code::Ok);
+    assert_eq!(
+        in_time(submitted)
+            .await
+            .expect("the request should get a response"),
+        Code::Ok
+    );
     until(|| is_gone(&bank, &id)).await;
-    let balances = accounts.map(|account| bank.balances(account).expect("a state")[0].1);
+    let balances = accounts.map(|account| bank.balances(account).expect("the state should be readable")[0].1);
     assert_eq!(balances, [500, 500], "the newest state counts");
 }

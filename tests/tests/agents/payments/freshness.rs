@@ -18,7 +18,10 @@ const BACKLOG: usize = 100;
 /// Relays connections to `orderer`, and returns its own address.
 async fn proxy(orderer: String, is_slow: Arc<AtomicBool>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address").to_string();
+    let address = listener
+        .local_addr()
+        .expect("the address should be valid")
+        .to_string();
     tokio::spawn(async move {
         while let Ok((agent, _)) = listener.accept().await {
             tokio::spawn(relay(agent, orderer.clone(), Arc::clone(&is_slow)));
@@ -50,7 +53,7 @@ async fn close_behind_a_backlog(mut members: Members) {
     let north = members.member("north").await;
     in_time(set_up(&members, &bank, &["bank"])).await;
     let issued = in_time(bank.issue(EURO, north.account(), 1000)).await;
-    assert_eq!(issued.expect("an answer"), Code::Ok);
+    assert_eq!(issued.expect("the request should get a response"), Code::Ok);
 
     // South starts reading from the first orderer in its connection file.
     let (path, is_slow) = (members.settings("south").connection, Arc::<AtomicBool>::default());
@@ -68,9 +71,11 @@ async fn close_behind_a_backlog(mut members: Members) {
     for _ in 0..BACKLOG {
         in_time(client.send(vec![7; 2 * SLOW_BYTES]))
             .await
-            .expect("it is accepted");
+            .expect("the envelope should be accepted");
     }
-    in_time(north.payments().close(&id)).await.expect("it is closed");
+    in_time(north.payments().close(&id))
+        .await
+        .expect("the payment channel should close");
     until(|| balance(&south) == 40).await;
     until(|| south.payments().gate_closed().is_none()).await;
 }

@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 async fn in_time<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, work)
         .await
-        .expect("it is done in time")
+        .expect("the operation should finish in time")
 }
 
 async fn until(holds: impl Fn() -> bool) {
@@ -47,7 +47,9 @@ async fn until(holds: impl Fn() -> bool) {
 }
 
 fn balance(member: &Member) -> u64 {
-    let balances = member.balances(member.account()).expect("a state");
+    let balances = member
+        .balances(member.account())
+        .expect("the state should be readable");
     balances.first().map_or(0, |(_, amount)| *amount)
 }
 
@@ -59,7 +61,7 @@ async fn channel(tickers: &[&str]) -> (Members, Member, Member) {
     let north = members.member("north").await;
     in_time(set_up(&members, &bank, tickers)).await;
     let issued = in_time(bank.issue(EURO, north.account(), 1000)).await;
-    assert_eq!(issued.expect("an answer"), Code::Ok);
+    assert_eq!(issued.expect("the request should get a response"), Code::Ok);
     until(|| balance(&north) == 1000).await;
     (members, bank, north)
 }
@@ -81,7 +83,7 @@ async fn open(payer: &Member, partner: &str, own: u64) -> Bytes {
         loop {
             match payer.payments().open(opening(partner, own)).await {
                 Err(PaymentError::NoPartner { .. }) => tokio::time::sleep(PAUSE).await,
-                opened => return opened.expect("it opens"),
+                opened => return opened.expect("the payment channel should open"),
             }
         }
     })

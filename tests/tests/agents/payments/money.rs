@@ -11,7 +11,10 @@ fn total(member: &Member) -> u64 {
     let total = member
         .replica()
         .read(|state| state.read_of::<Total>(asset::NAME, key.as_bytes()));
-    total.expect("a state").unwrap_or_default().amount
+    total
+        .expect("the state should be readable")
+        .unwrap_or_default()
+        .amount
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -31,7 +34,7 @@ async fn balances_statements_and_totals_agree_on_every_agent() {
             Code::Poor,
         ),
     ] {
-        assert_eq!(code.expect("an answer"), expected);
+        assert_eq!(code.expect("the request should get a response"), expected);
     }
     until(|| balance(&south) == 300).await;
     for (code, expected) in [
@@ -42,7 +45,7 @@ async fn balances_statements_and_totals_agree_on_every_agent() {
         ),
         (south.issue(EURO, south.account(), 1).await, Code::Denied),
     ] {
-        assert_eq!(code.expect("an answer"), expected);
+        assert_eq!(code.expect("the request should get a response"), expected);
     }
     let accounts = [
         (bank.account(), 600),
@@ -52,7 +55,7 @@ async fn balances_statements_and_totals_agree_on_every_agent() {
     for member in [&bank, &north, &south] {
         until(|| total(member) == 1450).await;
         for (account, expected) in accounts {
-            let balances = member.balances(account).expect("a state");
+            let balances = member.balances(account).expect("the state should be readable");
             assert_eq!(balances, [(EURO.to_owned(), expected)]);
             let bookings = member.statement(account, 0, i64::MAX).expect("a statement");
             let booked = bookings.iter().map(|booking| &booking.booked);
@@ -68,7 +71,7 @@ async fn abandoned_transfer_is_not_mistaken_for_the_next() {
     let (members, _bank, north) = channel(&["bank"]).await;
     let south = members.settings("south").key.account();
     let has = |amount| {
-        let balances = north.balances(south).expect("a state");
+        let balances = north.balances(south).expect("the state should be readable");
         balances[0].1 == amount
     };
     let is_sent = async {
@@ -82,8 +85,8 @@ async fn abandoned_transfer_is_not_mistaken_for_the_next() {
         _ = north.transfer(south, EURO, 100, "first") => {}
     }
     let second = in_time(north.transfer(south, EURO, 30, "second")).await;
-    assert_eq!(second.expect("an answer"), Code::Ok);
-    assert!(has(130), "both are made");
+    assert_eq!(second.expect("the request should get a response"), Code::Ok);
+    assert!(has(130), "both transfers should be made");
 }
 
 /// The sender has cancelled the call, and would pay twice by retrying it.
@@ -103,6 +106,6 @@ async fn unsent_transfer_is_listed_and_can_be_withdrawn() {
     assert!(north.open_orders().is_empty());
     members.nodes().for_each(tests::fixture::process::Node::start);
     let next = in_time(north.transfer(south, EURO, 5, "order 18")).await;
-    assert_eq!(next.expect("an answer"), Code::Ok);
+    assert_eq!(next.expect("the request should get a response"), Code::Ok);
     assert_eq!(balance(&north), 995);
 }

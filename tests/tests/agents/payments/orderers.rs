@@ -90,7 +90,7 @@ async fn forged_block_is_rejected_and_fetched_elsewhere() {
     let (members, bank, north) = channel(&["bank"]).await;
     for amount in 1..=5 {
         let transfer = in_time(north.transfer(bank.account(), EURO, amount, "")).await;
-        assert_eq!(transfer.expect("an answer"), Code::Ok);
+        assert_eq!(transfer.expect("the request should get a response"), Code::Ok);
     }
     let height = north.replica().position().borrow().height;
     let blocks = blocks(&members, height).await;
@@ -111,7 +111,7 @@ async fn forged_block_is_rejected_and_fetched_elsewhere() {
     wait_for(&led, |position| position.height == height).await;
     let has = |replica: &Replica| {
         let read = replica.read(|state| services::modules::asset::balance(state, north.account(), EURO));
-        read.expect("a state")
+        read.expect("the state should be readable")
     };
     assert_eq!(has(&led), 1000 - 15);
     assert!(has(&misled) > 1000 - 15, "it has stopped before");
@@ -131,7 +131,7 @@ async fn conflicting_block_raises_alarm_and_changes_nothing() {
     assert!(copied.expect("cp starts").success());
     members.node.start();
     let transfer = in_time(north.transfer(bank.account(), EURO, 1, "")).await;
-    assert_eq!(transfer.expect("an answer"), Code::Ok);
+    assert_eq!(transfer.expect("the request should get a response"), Code::Ok);
     // The transfer was resent until its block was seen. This envelope is ordered after all its copies.
     let client = Client::new(&connection(&members), Options::default()).expect("a client");
     in_time(client.submit("the last one")).await.expect("a receipt");
@@ -140,7 +140,7 @@ async fn conflicting_block_raises_alarm_and_changes_nothing() {
 
     members.node.kill();
     std::fs::remove_dir_all(&data).expect("removed");
-    std::fs::rename(&copy, &data).expect("set back");
+    std::fs::rename(&copy, &data).expect("the old copy should be restored");
     members.node.start();
     let client = Client::new(&connection(&members), Options::default()).expect("a client");
     while in_time(client.height()).await.expect("a height") <= height {

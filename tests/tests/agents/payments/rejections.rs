@@ -28,10 +28,15 @@ async fn channel_with(rules: RulesVersion, money: u64) -> (Members, Member) {
         let name = ORDER.module.to_owned();
         setup.modules.push(setup::Module { name, version: 1 });
     });
-    assert_eq!(in_time(bank.setup(setup)).await.expect("an answer"), Code::Ok);
+    assert_eq!(
+        in_time(bank.setup(setup))
+            .await
+            .expect("the request should get a response"),
+        Code::Ok
+    );
     if money > 0 {
         let issued = in_time(bank.issue(EURO, bank.account(), money)).await;
-        assert_eq!(issued.expect("an answer"), Code::Ok);
+        assert_eq!(issued.expect("the request should get a response"), Code::Ok);
     }
     (members, bank)
 }
@@ -45,8 +50,14 @@ async fn foreseeable_rejection_never_reaches_the_channel() {
         in_time(bank.redeem(EURO, 101, "DE02")).await,
         in_time(bank.issue(EURO, north, u64::MAX / 2)).await,
     ];
-    assert_eq!(codes.map(|code| code.expect("an answer")), [Code::Poor; 3]);
-    let outcomes = bank.state_view().expect("a state").scan(b"o", b"p", usize::MAX);
+    assert_eq!(
+        codes.map(|code| code.expect("the request should get a response")),
+        [Code::Poor; 3]
+    );
+    let outcomes = bank
+        .state_view()
+        .expect("the state should be readable")
+        .scan(b"o", b"p", usize::MAX);
     for (_, outcome) in outcomes.expect("outcomes") {
         assert_ne!(
             Outcome::decode(&outcome[..]).expect("an outcome").code,
@@ -76,7 +87,7 @@ fn next_order(member: &Member) -> u64 {
     let next = member
         .replica()
         .read(|state| asset::next_order(state, member.account()));
-    next.expect("a state")
+    next.expect("the state should be readable")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,7 +95,7 @@ async fn order_rejected_after_a_race_is_voided() {
     for rules in [RulesVersion::V2, RulesVersion::V3] {
         let (_members, bank) = channel_with(rules, 100).await;
         let code = in_time(bank.order(ORDER, |number| number, |order| order)).await;
-        assert_eq!(code.expect("an answer"), Code::Poor);
+        assert_eq!(code.expect("the request should get a response"), Code::Poor);
         assert_eq!((next_order(&bank), balance(&bank)), (1, 100), "{rules:?}");
     }
 }
@@ -98,7 +109,7 @@ async fn rejected_order_of_an_empty_account_is_voided_later() {
     assert_eq!(bank.replayable_order().expect("records"), Some(0));
     in_time(bank.issue(EURO, bank.account(), 1))
         .await
-        .expect("an answer");
+        .expect("the request should get a response");
     until(|| next_order(&bank) == 1).await;
     assert_eq!(
         (bank.replayable_order().expect("records"), balance(&bank)),

@@ -41,7 +41,7 @@ impl BackEnd {
 
     /// Starts the backend and waits until it is ready.
     pub(crate) fn start(&mut self) {
-        let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
+        let mut command = Command::new(std::env::current_exe().expect("the test binary should have a path"));
         command
             .args(["--exact", TEST, "--nocapture"])
             .env(ADDRESS, &self.address)
@@ -54,8 +54,8 @@ impl BackEnd {
 
     /// Kills the backend, dropping all its connections.
     pub(crate) fn kill(&mut self) {
-        let process = self.running.take().expect("it runs");
-        process.kill().expect("a process of ours can be killed");
+        let process = self.running.take().expect("the process should run");
+        process.kill().expect("the child process should be killable");
     }
 }
 

@@ -35,7 +35,12 @@ impl Forger {
     async fn submit(&self, key: &[u8], kind: Said) {
         let message = RelayMessage { kind: Some(kind) };
         let code = self.bank.submitter().submit(key, relay::NAME, &message).await;
-        assert_eq!(code.expect("an answer"), Code::Ok, "{}", key.escape_ascii());
+        assert_eq!(
+            code.expect("the request should get a response"),
+            Code::Ok,
+            "{}",
+            key.escape_ascii()
+        );
     }
 
     /// Offers the service at an address with no listener.
@@ -66,7 +71,7 @@ impl Forger {
             bank.order(OFFER, offer, |order| said(Said::Offer(order))).await,
         ];
         for code in codes {
-            assert_eq!(code.expect("an answer"), Code::Ok);
+            assert_eq!(code.expect("the request should get a response"), Code::Ok);
         }
     }
 
@@ -105,8 +110,8 @@ impl Forger {
         self.submit(b"claim", Said::Claim(message)).await;
         let place = |leaf: smst::LeafProof| {
             let path: [u8; 32] = Sha256::digest(&leaf.key).into();
-            let number = tree.number_of(&path).expect("it is in the tree");
-            let proof = tree.prove(number).expect("it is in the tree");
+            let number = tree.number_of(&path).expect("the leaf should be in the tree");
+            let proof = tree.prove(number).expect("the leaf should be in the tree");
             (number, LeafProof::from(smst::LeafProof { proof, ..leaf }))
         };
         let mut placed: Vec<_> = forged.into_iter().map(place).collect();
@@ -121,7 +126,11 @@ impl Forger {
             .bank
             .replica()
             .read(|state| relay::claimed(state, &session.id, account));
-        claimed.expect("a state")?.challenges.into_iter().next()
+        claimed
+            .expect("the state should be readable")?
+            .challenges
+            .into_iter()
+            .next()
     }
 
     fn beat(&self) -> u64 {
@@ -133,7 +142,7 @@ impl Forger {
             .bank
             .replica()
             .read(|state| relay::staked(state, account, EURO));
-        staked.expect("a state").total
+        staked.expect("the state should be readable").total
     }
 }
 
@@ -164,7 +173,7 @@ async fn market() -> (Members, Forger) {
 async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
     // The supplier is unreachable, but the gateway opens a session before it finds out.
     until("a session is opened", async || {
-        let (status, text) = client.get("/today").await.expect("an answer of the gateway");
+        let (status, text) = client.get("/today").await.expect("the gateway should respond");
         status == 503 && text.contains("cannot be reached")
     })
     .await;
@@ -174,7 +183,7 @@ async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
             .bank
             .replica()
             .read(|state| relay::sessions_of(state, account, 1));
-        sessions.expect("a state").pop()
+        sessions.expect("the state should be readable").pop()
     };
     until("the bank knows of it", async || session().is_some()).await;
     let session = session().expect("a session");
@@ -199,7 +208,11 @@ async fn named_challenger_challenges_while_the_buyer_is_down() {
         agent.launch();
         agent.wait_until_ready();
     }
-    let session = ended_session(&forger, &Caller::plain(&gateway.parse().expect("an address"))).await;
+    let session = ended_session(
+        &forger,
+        &Caller::plain(&gateway.parse().expect("the address should be valid")),
+    )
+    .await;
     north.kill();
     forger.claim(&session).await;
     until("south challenges the claim", async || {

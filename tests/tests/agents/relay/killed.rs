@@ -88,7 +88,7 @@ fn sessions_are_paid_despite_kills_in_every_stage() {
     if let Some(address) = back_end::own_address() {
         return back_end::serve(&address);
     }
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut market = Market::start(&runtime, NODES);
     let is_over = Arc::<AtomicBool>::default();
     let asking = runtime.spawn(keep_asking(market.client.clone(), Arc::clone(&is_over)));
@@ -102,7 +102,7 @@ fn sessions_are_paid_despite_kills_in_every_stage() {
 
     let answers = runtime.block_on(async {
         until("all sessions are settled", async || market.is_settled()).await;
-        asking.await.expect("no panic")
+        asking.await.expect("no task should panic")
     });
     let parts = parts(&market.bank);
     let (mut claimed, mut income) = (0, 0);
@@ -121,6 +121,6 @@ fn sessions_are_paid_despite_kills_in_every_stage() {
     assert_eq!(income, claimed * PRICE);
     assert!(claimed <= good + OPEN_MAX * bad, "a request counts twice");
     // A crash loses the requests that the miner served just before it.
-    assert!(claimed > good / 2, "what was served is not claimed");
+    assert!(claimed > good / 2, "the served requests were not claimed");
     market.check_money(income);
 }

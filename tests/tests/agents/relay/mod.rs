@@ -76,16 +76,16 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
         }
     };
     let held = timeout(TIMEOUT, held).await;
-    assert!(held.is_ok(), "not within {TIMEOUT:?}: {what}");
+    assert!(held.is_ok(), "timed out after {TIMEOUT:?} waiting for {what}");
 }
 
 /// Sets up the channel's rules and funds the members.
 async fn begin(members: &Members, bank: &Member, ticker: &str, money: &[(Account, u64)]) {
     let code = bank.setup(members.setup_with(&[ticker], windows())).await;
-    assert_eq!(code.expect("an answer"), Code::Ok);
+    assert_eq!(code.expect("the request should get a response"), Code::Ok);
     for (account, amount) in money {
         let code = bank.issue(EURO, *account, *amount).await;
-        assert_eq!(code.expect("an answer"), Code::Ok);
+        assert_eq!(code.expect("the request should get a response"), Code::Ok);
     }
 }
 
@@ -96,7 +96,10 @@ fn buyer(members: &Members) -> (Agent, Caller) {
     agent.tell(&format!(
         "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, ChallengeAbove: 0}}}}\n"
     ));
-    (agent, Caller::plain(&gateway.parse().expect("an address")))
+    (
+        agent,
+        Caller::plain(&gateway.parse().expect("the address should be valid")),
+    )
 }
 
 /// South sells a service, and north buys it.
@@ -163,7 +166,7 @@ impl Market {
             .bank
             .replica()
             .read(|state| relay::sessions_of(state, supplier, 9));
-        left.expect("a state").is_empty()
+        left.expect("the state should be readable").is_empty()
     }
 
     /// Asserts that south has its full stake and income, and that nothing is still reserved.
@@ -173,13 +176,16 @@ impl Market {
             .bank
             .replica()
             .read(|state| relay::staked(state, supplier, EURO))
-            .expect("a state");
+            .expect("the state should be readable");
         assert_eq!(
             (staked.total, staked.reserved),
             (SUPPLIER_STAKE, 0),
             "no honest miner loses a stake"
         );
-        let balances = self.bank.balances(supplier).expect("a state");
+        let balances = self
+            .bank
+            .balances(supplier)
+            .expect("the state should be readable");
         let balance = balances.first().map_or(0, |(_, amount)| *amount);
         assert_eq!(balance, income);
     }
@@ -188,7 +194,7 @@ impl Market {
 /// Returns the sessions that an agent reports, or `None` if it does not respond.
 async fn sessions(agent: &Agent) -> Option<Vec<RelaySession>> {
     let target = Target {
-        address: agent.api().parse().expect("an address"),
+        address: agent.api().parse().expect("the address should be valid"),
         tls: None,
     };
     let connection = target.connect().await.ok()?;

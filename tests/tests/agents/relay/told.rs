@@ -31,7 +31,10 @@ impl Market {
             .bank
             .replica()
             .read(|state| relay::sessions_of(state, self.supplier(), 1));
-        let session = sessions.expect("a state").pop().expect("a session");
+        let session = sessions
+            .expect("the state should be readable")
+            .pop()
+            .expect("a session");
         let uri: Uri = path.parse().expect("a path");
         let request = Request {
             session: session.id,
@@ -45,11 +48,14 @@ impl Market {
     /// Returns the status of each response.
     async fn send_again_and_again(&self) -> Vec<u16> {
         let signed = self.sign("/today");
-        let caller = Caller::plain(&self.miner.parse().expect("an address"));
+        let caller = Caller::plain(&self.miner.parse().expect("the address should be valid"));
         let caller = caller.with_header("ordain-relay", signed.header());
         let mut statuses = Vec::new();
         for _ in 0..AGAIN {
-            let (status, text) = caller.get("/today").await.expect("an answer");
+            let (status, text) = caller
+                .get("/today")
+                .await
+                .expect("the request should get a response");
             assert!(status == 200 || text.contains("was served already"), "{text}");
             statuses.push(status);
         }
@@ -87,7 +93,7 @@ fn check_names(scrapes: &[Scrape]) {
         let missing: Vec<_> = names.difference(&shown).collect();
         assert!(
             missing.is_empty(),
-            "{source} name what no agent shows: {missing:?}"
+            "{source} name metrics that no agent exports: {missing:?}"
         );
     }
     let unknown = shown.difference(&explained);
@@ -99,7 +105,7 @@ fn check_names(scrapes: &[Scrape]) {
 
 #[test]
 fn replayed_request_counts_once_and_appears_in_monitoring() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let market = Market::start(&runtime, 1);
     let (is_good, client) = (|answer: &(u16, String)| answer.0 == 200, &market.client);
     runtime.block_on(async {
@@ -108,11 +114,18 @@ fn replayed_request_counts_once_and_appears_in_monitoring() {
         })
         .await;
         for _ in 1..REQUESTS {
-            assert!(is_good(&client.get("/today").await.expect("an answer")));
+            assert!(is_good(
+                &client
+                    .get("/today")
+                    .await
+                    .expect("the request should get a response")
+            ));
         }
         until("the bank knows of the session", async || !market.is_settled()).await;
         assert_eq!(market.send_again_and_again().await, [200, 409, 409, 409, 409]);
-        let seen = sessions(&market.south).await.expect("an answer");
+        let seen = sessions(&market.south)
+            .await
+            .expect("the request should get a response");
         assert_eq!(
             (seen[0].stage.as_str(), seen[0].role.as_str()),
             ("active", "supplier")

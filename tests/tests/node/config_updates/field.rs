@@ -72,7 +72,7 @@ impl Org {
 
     /// Signs envelopes for the channel as a member.
     pub(crate) fn signer(&self, name: &str) -> EnvelopeSigner {
-        let channel = ChannelId::parse(CHANNEL).expect("a channel name");
+        let channel = ChannelId::parse(CHANNEL).expect("the channel name should be valid");
         EnvelopeSigner::new(Arc::new(self.member(name)), channel)
     }
 
@@ -139,7 +139,7 @@ impl Field {
 
     /// Like [`prepare`](Self::prepare), with a given key type. Ed25519 needs channel capability `V3_0`.
     pub(crate) fn prepare_with(client_auth: bool, key: KeyType) -> Self {
-        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
+        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder should be created");
         let root = folder.path().join("crypto");
         let field = Self {
             node: Node::new(folder.path()),
@@ -191,7 +191,7 @@ impl Field {
 
     fn genesis_of(&self, channel: &str, orgs: &[&Org], consensus: ConsensusSpec) -> Block {
         let spec = GenesisSpec {
-            channel: ChannelId::parse(channel).expect("a channel name"),
+            channel: ChannelId::parse(channel).expect("the channel name should be valid"),
             orderer_orgs: vec![self.orderers.as_genesis(vec![self.address.clone()])],
             application_orgs: orgs.iter().map(|org| org.as_genesis(Vec::new())).collect(),
             consensus,
@@ -202,7 +202,7 @@ impl Field {
 
     pub(crate) async fn join(&self, genesis: &Block) {
         let joined = self.admin().join(genesis.encode_to_vec().into()).await;
-        joined.expect("the node joins");
+        joined.expect("the node should join");
     }
 
     /// An organisation that is not in the channel yet.
@@ -224,7 +224,9 @@ impl Field {
 
     /// A connection with a TLS certificate of the orderers' organisation.
     pub(crate) async fn connect(&self) -> Connection {
-        self.connect_as(&self.orderers).await.expect("a connection")
+        self.connect_as(&self.orderers)
+            .await
+            .expect("the connection should succeed")
     }
 
     pub(crate) async fn connect_as(&self, org: &Org) -> Result<Connection, client::connection::ConnectError> {
@@ -374,7 +376,7 @@ Admin:
 fn loopback() -> Address {
     format!("{LOCALHOST}:{}", ports::free())
         .parse()
-        .expect("an address")
+        .expect("the address should be valid")
 }
 
 fn approval(admin: &SigningIdentity, update: &[u8]) -> ConfigSignature {
@@ -424,9 +426,9 @@ pub(crate) fn replay(chain: &[SealedBlock]) -> Bundle {
     let mut last_config = BlockNumber::GENESIS;
     for pair in chain.windows(2) {
         let block = pair[1].decode().expect("a block");
-        verify_block(pair[0].header(), &block, &bundle).expect("a block that verifies");
+        verify_block(pair[0].header(), &block, &bundle).expect("the block should verify");
         if block::is_config_block(&block) {
-            bundle = validator::validate(&bundle, &block).expect("a config that follows");
+            bundle = validator::validate(&bundle, &block).expect("the config should be a valid successor");
             last_config = pair[1].number();
         }
         assert_eq!(block::last_config(&block).expect("metadata"), last_config);

@@ -30,7 +30,11 @@ async fn invalid_committed_config_quarantines_channel_with_report() {
     append(&field, &forged(&field, &tip, config));
 
     field.node.start();
-    let info = field.admin().info(&channel(CHANNEL)).await.expect("it is known");
+    let info = field
+        .admin()
+        .info(&channel(CHANNEL))
+        .await
+        .expect("the channel should exist");
     assert_eq!((info.status.as_str(), info.height), ("inactive", 3));
     let (status, reason) = refusal(field.order(&user).await);
     assert_eq!(status, Status::ServiceUnavailable as i32);
@@ -62,7 +66,7 @@ async fn invalid_committed_config_quarantines_channel_with_report() {
 }
 
 fn channel(name: &str) -> ChannelId {
-    ChannelId::parse(name).expect("a channel name")
+    ChannelId::parse(name).expect("the channel name should be valid")
 }
 
 /// A block, signed by the node, with a config that skips some sequences.

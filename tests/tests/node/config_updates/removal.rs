@@ -10,7 +10,7 @@ use protos::wire::common::Status;
 use super::field::{CHANNEL, Field, TIMEOUT, refusal, replay, set_batch};
 
 fn channel() -> ChannelId {
-    ChannelId::parse(CHANNEL).expect("a channel name")
+    ChannelId::parse(CHANNEL).expect("the channel name should be valid")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,7 +30,11 @@ async fn removed_channel_closes_streams_and_can_be_rejoined() {
         streams.push(stream);
     }
 
-    field.admin().remove(&channel()).await.expect("it is removed");
+    field
+        .admin()
+        .remove(&channel())
+        .await
+        .expect("the channel should be removed");
     for mut stream in streams {
         let ended = tokio::time::timeout(TIMEOUT, stream.next())
             .await

@@ -41,7 +41,11 @@ fn refused(outcome: Result<client::participation::ChannelInfo, AdminError>) -> (
 async fn update_via_put_is_accepted_and_applied() {
     let field = Field::start().await;
     let update = field.update(|root| set_batch(root, 3)).await;
-    let info = field.admin().update(update).await.expect("it is taken in");
+    let info = field
+        .admin()
+        .update(update)
+        .await
+        .expect("the update should be accepted");
     assert_eq!((info.name.as_str(), info.status.as_str()), (CHANNEL, "active"));
     assert_eq!(info.url, format!("/participation/v1/channels/{CHANNEL}"));
     until_batch(&field, 3).await;
@@ -89,7 +93,11 @@ async fn update_of_unknown_channel_is_rejected_without_blocking() {
     assert_eq!(field.admin().list().await.expect("a list").channels.len(), 1);
     field.order(&field.alpha.signer("User1")).await.expect("ordered");
     let update = field.update(|root| set_batch(root, 3)).await;
-    field.admin().update(update).await.expect("it is taken in");
+    field
+        .admin()
+        .update(update)
+        .await
+        .expect("the update should be accepted");
     until_batch(&field, 3).await;
 }
 
@@ -150,7 +158,7 @@ async fn ordain_channel_update_submits_an_update() {
             .arg(tls.join("client.crt"))
             .arg("--client-key")
             .arg(tls.join("client.key"));
-        command.output().expect("ordain runs")
+        command.output().expect("ordain should run")
     };
     let first = tokio::task::block_in_place(ordain);
     assert!(

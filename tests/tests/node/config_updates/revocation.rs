@@ -20,7 +20,7 @@ const VERSION_2: &[u8] = &[0x02, 0x01, 0x01];
 pub(crate) fn list(org: &Org, revoked: &SigningIdentity) -> String {
     let folder = org.paths().root().join("ca");
     let (certificate, key) = (read(&folder, "pem"), read(&folder, "_sk"));
-    let authority = SigningIdentity::new(org.name, &certificate, &key).expect("the authority");
+    let authority = SigningIdentity::new(org.name, &certificate, &key).expect("the CA should be readable");
     let parsed = pem::parse(&certificate).expect("PEM");
     let (_, parsed) = X509Certificate::from_der(parsed.contents()).expect("a certificate");
     let serial = tlv(0x02, &integer(revoked.certificate().serial()));
@@ -52,10 +52,10 @@ pub(crate) fn list(org: &Org, revoked: &SigningIdentity) -> String {
 
 fn read(folder: &Path, ending: &str) -> String {
     let found = fs::read_dir(folder)
-        .expect("the authority's folder")
-        .map(|entry| entry.expect("an entry").path())
+        .expect("the CA folder should be readable")
+        .map(|entry| entry.expect("the folder entry should be readable").path())
         .find(|path: &PathBuf| path.to_string_lossy().ends_with(ending));
-    fs::read_to_string(found.expect("a file of the authority")).expect("its text")
+    fs::read_to_string(found.expect("the CA file should exist")).expect("its text")
 }
 
 fn key_identifier<'a>(authority: &'a X509Certificate<'_>) -> &'a [u8] {

@@ -120,7 +120,7 @@ fn assert_read_by_command(network: &Network, blocks: usize) {
     let mut deliver = Command::new(binaries::ordain());
     deliver.args(["deliver", "--json", "--timeout", "20s", "-c"]);
     let output = deliver.arg(network.connection_file()).output();
-    let output = output.expect("ordain runs");
+    let output = output.expect("ordain should run");
     let told = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{told}");
     assert!(told.contains("there may be newer"), "{told}");
@@ -161,8 +161,8 @@ async fn corruption_found_at_startup_is_reported_and_ordering_continues() {
         .admin()
         .info(network.channel())
         .await
-        .expect("the channel is here");
-    let reason = info.reason.expect("the damage is named");
+        .expect("the channel should exist");
+    let reason = info.reason.expect("the corruption should be reported");
     assert!(
         reason.starts_with("block 2 cannot be read here: block 2 is damaged in"),
         "{reason}"
@@ -172,7 +172,12 @@ async fn corruption_found_at_startup_is_reported_and_ordering_continues() {
         ("active", chain.len() as u64)
     );
     let envelope = network.signer().transaction(Bytes::from_static(b"x")).bytes;
-    assert_eq!(super::submit(&network, envelope).await.expect("it is ordered"), 1);
+    assert_eq!(
+        super::submit(&network, envelope)
+            .await
+            .expect("the envelope should be ordered"),
+        1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,14 +196,19 @@ async fn corruption_found_by_reader_fails_only_its_stream() {
     let (blocks, status) = fetch(&network, &network.signer(), best_effort(3, 3)).await;
     assert_eq!((&blocks[..], status), (&chain[3..4], None));
     let envelope = network.signer().transaction(Bytes::from_static(b"x")).bytes;
-    assert_eq!(super::submit(&network, envelope).await.expect("it is ordered"), 1);
+    assert_eq!(
+        super::submit(&network, envelope)
+            .await
+            .expect("the envelope should be ordered"),
+        1
+    );
     Bystander::of(&network).orders().await;
 }
 
 fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for entry in fs::read_dir(from).expect("a folder") {
-        let entry = entry.expect("an entry");
+        let entry = entry.expect("the folder entry should be readable");
         let target = to.join(entry.file_name());
         if entry.path().is_dir() {
             copy_folder(&entry.path(), &target);

@@ -48,7 +48,7 @@ async fn envelope_modified_after_signing_is_forbidden() {
     let envelope = signer.transaction(Bytes::from_static(b"sum: 100")).bytes;
     let at = envelope.windows(8).position(|window| window == b"sum: 100");
     let mut changed = envelope.to_vec();
-    changed[at.expect("the data is there") + 5] = b'9';
+    changed[at.expect("the envelope should contain the data") + 5] = b'9';
     let text = "the signature does not verify: permission denied";
     assert_refused(&network, changed.into(), Status::Forbidden, text).await;
     let mut changed = envelope.to_vec();
@@ -87,7 +87,7 @@ async fn only_an_unacceptable_block_signer_gets_a_warning() {
     for command in ["status", "doctor"] {
         let mut ordain = Command::new(binaries::ordain());
         ordain.args([command, "-c"]).arg(network.connection_file());
-        let output = ordain.output().expect("ordain starts");
+        let output = ordain.output().expect("ordain should start");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(!output.status.success() && text.contains("OtherMSP"), "{text}");
     }
@@ -198,7 +198,10 @@ async fn invalid_genesis_block_is_rejected_without_leftovers() {
     assert!(!network.data_folder().join("chains/other").exists());
     bystander.orders().await;
     let good = network.first_block(&ChannelSpec::named("other"));
-    let joined = network.join_with(&good).await.expect("the good block is taken");
+    let joined = network
+        .join_with(&good)
+        .await
+        .expect("the valid block should be accepted");
     assert_eq!((joined.status.as_str(), joined.height), ("active", 1));
     let again = network.join_with(&good).await.expect_err("it is there");
     assert_eq!(
@@ -210,7 +213,7 @@ async fn invalid_genesis_block_is_rejected_without_leftovers() {
 /// Replaces every file in `folder` by `bytes`.
 fn spoil(folder: &Path, bytes: &[u8]) {
     for entry in fs::read_dir(folder).expect("a folder") {
-        fs::write(entry.expect("an entry").path(), bytes).expect("written");
+        fs::write(entry.expect("the folder entry should be readable").path(), bytes).expect("written");
     }
 }
 
@@ -219,7 +222,13 @@ async fn wrong_signing_key_error_names_the_files() {
     let other = Network::new(&NetworkSpec::default());
     let [other_msp, _] = other.node_folders();
     let other_key = fs::read_dir(other_msp.join("keystore")).expect("a folder").next();
-    let other_key = fs::read(other_key.expect("a key").expect("an entry").path()).expect("a key");
+    let other_key = fs::read(
+        other_key
+            .expect("a key")
+            .expect("the folder entry should be readable")
+            .path(),
+    )
+    .expect("a key");
     for key in [
         &noise(1, 300)[..],
         b"",

@@ -107,7 +107,10 @@ async fn large_and_idle_streams_stay_below_one_gibibyte() {
     bystander.orders().await;
     bystander::orders(&network.connect().await, &network.signer()).await;
     for stalled in &mut first {
-        let answer = stalled.answer.take().expect("it was not asked for before");
+        let answer = stalled
+            .answer
+            .take()
+            .expect("the response should not have been taken yet");
         let mut answers = answer.wait().await;
         assert_eq!(answers.next().await, None);
         let status = answers.status().await;
@@ -117,7 +120,7 @@ async fn large_and_idle_streams_stay_below_one_gibibyte() {
         assert!(status.message().starts_with(&text), "{status}");
     }
     drop(others);
-    let entries = sending.await.expect("the large ones are ordered");
+    let entries = sending.await.expect("the large messages should be ordered");
     bystander.orders().await;
     let peak = memory::peak_bytes(network.node.id());
     println!("peak resident memory: {} MiB", peak >> 20);
@@ -125,7 +128,7 @@ async fn large_and_idle_streams_stay_below_one_gibibyte() {
     let found = bystander::entries(&network.connect().await, &network.signer()).await;
     assert!(
         entries.iter().all(|entry| found.contains(entry)),
-        "a large one is in no block"
+        "a large message was not ordered"
     );
     drop(idle_calls);
 }
@@ -150,7 +153,7 @@ fn send_large(network: &Network) -> JoinHandle<Vec<Bytes>> {
                     ..BroadcastOptions::default()
                 };
                 let answered = submit_all(&connection, options, [envelope]).await;
-                assert_eq!(answered.expect("it is ordered"), 1);
+                assert_eq!(answered.expect("the envelope should be ordered"), 1);
             });
         futures::future::join_all(sending).await;
         envelopes

@@ -62,7 +62,7 @@ async fn assert_refused(network: &Network, envelope: Bytes, status: Status, text
             assert_eq!(Status::try_from(found), Ok(status), "{info}");
             assert!(info.contains(text), "{text:?} is not in {info:?}");
         }
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a rejection, got {other:?}"),
     }
 }
 

@@ -49,7 +49,7 @@ async fn second_process_on_same_folder_exits_without_harm() {
     });
     // The first process keeps ordering while the second retries the lock.
     bystander.orders().await;
-    let (status, stderr) = status.await.expect("the other node was watched");
+    let (status, stderr) = status.await.expect("the watcher task should not panic");
     assert_eq!(status.code(), Some(2), "{stderr}");
     let text = format!("{} is in use by another process", network.data_folder().display());
     assert!(stderr.contains(&text), "{text:?} is not in {stderr}");
@@ -95,7 +95,7 @@ async fn shutdown_reports_not_serving_and_orders_accepted_envelopes() {
     watch.finish();
     let mut health = watch.answers().await;
     let mut next = async || {
-        let answer = health.next().await.expect("an answer");
+        let answer = health.next().await.expect("the request should get a response");
         Health::decode(answer).expect("a health answer").status
     };
     assert_eq!(next().await, 1);
@@ -138,8 +138,12 @@ async fn shutdown_does_not_wait_for_batch_timeout() {
         ..BroadcastOptions::default()
     };
     let answered = submit_all(&network.connect().await, options, [envelope.clone()]).await;
-    assert_eq!(answered.expect("it is accepted"), 1);
-    assert_eq!(whole_chain(&network).await.len(), 1, "it is not in a block yet");
+    assert_eq!(answered.expect("the envelope should be accepted"), 1);
+    assert_eq!(
+        whole_chain(&network).await.len(),
+        1,
+        "the envelope should not be in a block yet"
+    );
     network.node.terminate();
     assert!(network.node.wait_for_end(TIMEOUT).success());
     network.node.start();

@@ -41,7 +41,7 @@ fn follow(signer: &EnvelopeSigner, start: u64) -> Bytes {
 }
 
 async fn next_block(answers: &mut RawAnswers) -> SealedBlock {
-    let answer = answers.next().await.expect("an answer");
+    let answer = answers.next().await.expect("the request should get a response");
     match DeliverResponse::decode(answer).expect("a response").r#type {
         Some(deliver_response::Type::Block(block)) => SealedBlock::seal(&block).expect("a block"),
         other => panic!("no block: {other:?}"),
@@ -49,7 +49,7 @@ async fn next_block(answers: &mut RawAnswers) -> SealedBlock {
 }
 
 async fn next_status(answers: &mut RawAnswers) -> Result<Status, i32> {
-    let answer = answers.next().await.expect("an answer");
+    let answer = answers.next().await.expect("the request should get a response");
     let status = BroadcastResponse::decode(answer).expect("a response").status;
     Status::try_from(status).map_err(|_| status)
 }

@@ -119,11 +119,19 @@ async fn non_tls_and_non_http_bytes_close_the_connection() {
         let bytes = noise(seed, 20_000);
         for address in [network.address(), network.admin_address()] {
             let plain = TcpStream::connect((address.host(), address.port())).await;
-            is_closed(plain.expect("a connection"), &bytes).await;
+            is_closed(plain.expect("the connection should succeed"), &bytes).await;
         }
-        let within_tls = network.target().open().await.expect("a connection");
+        let within_tls = network
+            .target()
+            .open()
+            .await
+            .expect("the connection should succeed");
         is_closed(within_tls, &bytes).await;
-        let after_preface = network.target().open().await.expect("a connection");
+        let after_preface = network
+            .target()
+            .open()
+            .await
+            .expect("the connection should succeed");
         let begun = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &bytes[..]].concat();
         is_closed(after_preface, &begun).await;
     }
@@ -210,7 +218,7 @@ async fn envelope_one_byte_over_channel_limit_is_bad_request() {
 async fn unknown_channel_is_reported_by_each_rpc() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
-    let signer = network.signer_of(&ChannelId::parse("nowhere").expect("a channel name"));
+    let signer = network.signer_of(&ChannelId::parse("nowhere").expect("the channel name should be valid"));
     let envelope = signer.transaction(Bytes::from_static(b"x")).bytes;
     assert_refused(&network, envelope, Status::BadRequest, "channel does not exist").await;
     let (blocks, status) = fetch(&network, &signer, Seek::one(Position::Oldest)).await;

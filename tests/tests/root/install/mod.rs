@@ -20,14 +20,14 @@ pub(crate) async fn page_commands_install_run_and_stop_a_node() {
         .display()
         .to_string();
     let stand_ins = tests.join("tests/root/install/bin").display().to_string();
-    let layers = tempfile::tempdir().expect("a temporary folder");
+    let layers = tempfile::tempdir().expect("a temporary folder should be created");
     mount(&["-t", "tmpfs", "tmpfs", &layers.path().display().to_string()]);
     for folder in ["etc", "usr", "var"] {
         overlay(layers.path(), folder);
     }
     let source = tests.join("..").display().to_string();
     let variables = [("SOURCE", source), ("ORDAIN_BINARIES", built)];
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let mut shell = Shell::start(folder.path(), &variables);
     // The stand-ins must shadow any other programs with the same names.
     shell.step(&page::Step {
@@ -40,7 +40,7 @@ pub(crate) async fn page_commands_install_run_and_stop_a_node() {
         printed.contains("installed"),
         "the channel is not read back:\n{printed}"
     );
-    let log = std::fs::read_to_string("/run/journal-of-orderer").expect("what the node printed");
+    let log = std::fs::read_to_string("/run/journal-of-orderer").expect("the node's log should be readable");
     assert_eq!(log.matches("Beginning to serve requests").count(), 2, "{log}");
     assert_eq!(
         log.matches("Received signal: 15 (terminated)").count(),
@@ -68,6 +68,6 @@ fn mount(arguments: &[&str]) {
     let status = Command::new("mount").args(arguments).status();
     assert!(
         status.expect("mount runs").success(),
-        "cannot mount {arguments:?}; is this a container without the right?"
+        "cannot mount {arguments:?}; does this container lack mount privileges?"
     );
 }

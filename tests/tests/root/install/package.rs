@@ -11,7 +11,7 @@ fn workspace() -> PathBuf {
 }
 
 fn succeed(command: &mut Command) {
-    let output = command.output().expect("it starts");
+    let output = command.output().expect("the process should start");
     let (printed, errors) = (
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr),
@@ -29,7 +29,7 @@ pub(crate) fn fetch_crates() {
 }
 
 pub(crate) async fn package_runs_quickstart_in_isolation() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let (made, root) = (folder.path().join("made"), folder.path().join("root"));
     let built = binaries::orderer().parent().expect("a folder");
     let mut package = Command::new(workspace().join("packaging/package"));
@@ -41,7 +41,7 @@ pub(crate) async fn package_runs_quickstart_in_isolation() {
     );
 
     let names = fs::read_dir(&made).expect("the packages");
-    let mut files = names.map(|entry| entry.expect("an entry").path());
+    let mut files = names.map(|entry| entry.expect("the folder entry should be readable").path());
     let package = files.find(|path| path.extension().is_some_and(|extension| extension == "deb"));
     let package = package.expect("a .deb");
     succeed(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&root));
