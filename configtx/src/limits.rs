@@ -11,11 +11,12 @@ use crate::outline::{
 pub const UPDATE_ELEMENTS_MAX: usize = 100_000;
 /// Enough for one administrator of each of 1,000 organisations.
 pub const UPDATE_SIGNATURES_MAX: usize = 1000;
-/// Each signature covers its own header and then the whole update, so the update is hashed once for each. This takes seconds.
+/// Each signature covers its own header followed by the whole update, so the update is hashed once per signature. At
+/// this limit, hashing takes seconds.
 pub const UPDATE_SIGNED_BYTES_MAX: usize = 1 << 30;
 /// Valid configs have at most three levels of groups below the channel. Each element is stored with its whole path.
 pub const GROUP_LEVELS_MAX: usize = 6;
-/// A config may have this many groups, whatever its size.
+/// A config of any size may have this many groups.
 pub const GROUPS_FLOOR: usize = 50_000;
 /// More groups need this many bytes each. The certificate of an organisation alone is larger.
 const GROUP_BYTES_MIN: usize = 256;
@@ -38,7 +39,7 @@ pub fn check_update_envelope(envelope: &[u8]) -> Result<(), LimitError> {
     check_update(update)
 }
 
-/// The same for a serialized `common.ConfigUpdate`.
+/// Checks a serialized `common.ConfigUpdate` from a client.
 pub fn check_update(update: &[u8]) -> Result<(), LimitError> {
     let mistyped = usize::from(has_mistyped_entry(update));
     LimitError::check(mistyped, 0, "map entries with a wrong wire type")?;
@@ -52,7 +53,7 @@ pub fn check_config(config: &[u8]) -> Result<(), LimitError> {
     check_trees(contents(config, CHANNEL_GROUP), config.len())
 }
 
-/// The same for the config in a serialized `common.ConfigEnvelope`.
+/// Checks the config in a serialized `common.ConfigEnvelope`.
 pub(crate) fn check_config_envelope(envelope: &[u8]) -> Result<(), LimitError> {
     let roots = contents(envelope, CONFIG).flat_map(|config| contents(config, CHANNEL_GROUP));
     check_trees(roots, envelope.len())

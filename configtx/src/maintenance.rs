@@ -1,12 +1,12 @@
-//! Maintenance mode: how a channel enters and leaves it, and how it changes its consensus type meanwhile.
+//! Rules for entering and leaving maintenance mode, and for changing the consensus type during it.
 //!
 //! ```text
 //! NORMAL etcdraft -> MAINTENANCE etcdraft -> MAINTENANCE BFT      -> NORMAL BFT
 //! NORMAL solo     -> MAINTENANCE solo     -> MAINTENANCE etcdraft -> NORMAL etcdraft
 //! ```
 //!
-//! Each arrow is one update. Source: `docs/spec/rules.md` §8.4. Tools compare the first words of some texts
-//! (`docs/spec/dropin.md` §3); what follows them is ours.
+//! Each arrow is one update. Source: `docs/spec/rules.md` §8.4. Tools match the prefixes of some messages
+//! (`docs/spec/dropin.md` §3); the rest of each message is ours.
 
 use protos::wire::common::Consenter as BftConsenter;
 use protos::wire::etcdraft::Consenter as RaftConsenter;
@@ -20,16 +20,16 @@ use crate::severity::Severity;
 use crate::tree::{Content, Key, Members, ROOT};
 use crate::update::Update;
 
-/// A step that is not allowed.
+/// A disallowed maintenance transition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MaintenanceError {
-    /// Another state or type, where capabilities do not know of maintenance.
+    /// The state or type changes, but the capabilities do not enable maintenance mode.
     #[error("ConsensusType.{what} may not change without orderer capability V1_4_2 or later")]
     NoCapability {
         /// `State` or `Type`.
         what: &'static str,
     },
-    /// Something changes together with the state.
+    /// The update changes something else together with the state.
     #[error(
         "{found}: ConsensusType.State changes from {from} to {to}, and such an update may write nothing but \
          /Channel/Orderer/ConsensusType"
@@ -37,7 +37,7 @@ pub enum MaintenanceError {
     NotAlone {
         from: ConsensusState,
         to: ConsensusState,
-        /// What it writes as well.
+        /// The additional element that the update writes.
         found: String,
     },
     /// Type or metadata changes together with the state.
@@ -62,37 +62,37 @@ pub enum MaintenanceError {
         "attempted to change consensus type from {old} to {new}, transition not supported, only one to {BFT} is"
     )]
     Target { old: String, new: String },
-    /// The metadata of the new type is not good.
+    /// The metadata of the new type is invalid.
     #[error("invalid BFT metadata configuration: {0}")]
     Options(#[from] BftOptionsError),
-    /// The consenters in force cannot be read.
-    #[error("consenters in force: {0}")]
+    /// The current consenters cannot be read.
+    #[error("current consenters: {0}")]
     Consenters(#[from] ConsensusMetadataError),
     /// There would be no consenter.
     #[error("invalid BFT consenter mapping configuration: Invalid new config: bft consenters are missing")]
     NoConsenters,
-    /// Members would come or go with the type.
+    /// The number of consenters would change along with the type.
     #[error(
-        "invalid BFT consenter mapping configuration: value Orderers has {found} consenters, expected {expected}: \
-         those of the type in force"
+        "invalid BFT consenter mapping configuration: value Orderers has {found} consenters, expected \
+         {expected}, as under the current consensus type"
     )]
     ConsenterCount {
         expected: usize,
         /// In the new config.
         found: usize,
     },
-    /// A member that is not among the new ones.
+    /// A current consenter is missing from the new set.
     #[error(
         "invalid BFT consenter mapping configuration: No suitable BFT consenter for Raft consenter {host}:{port}: \
          value Orderers has none with this address and the TLS certificates that it has now"
     )]
     ConsenterMissing { host: String, port: u32 },
-    /// The node that is asked would not order the channel under the new type.
-    #[error("the channel would become one of {new} that this node does not order: {reason}")]
+    /// This node would not order the channel under the new type.
+    #[error("this node does not order the channel after it migrates to {new}: {reason}")]
     NotOrdered { new: String, reason: String },
 }
 
-/// Checks the step from `old`, the config in force, to `new`, which `update` led to.
+/// Checks the transition from the current config `old` to `new`, which results from `update`.
 pub fn check(old: &Bundle, new: &Bundle, update: &Update) -> Result<(), MaintenanceError> {
     let (before, after) = (&old.orderer().consensus_type, &new.orderer().consensus_type);
     if !old.orderer().capabilities.maintenance_mode() {
@@ -127,7 +127,7 @@ fn check_without_maintenance(old: &OrdererConfig, new: &OrdererConfig) -> Result
     Ok(())
 }
 
-/// Checks everything in the write set, changed or not; the error names what may not be there.
+/// Checks every element of the write set, changed or not. The error names the disallowed element.
 fn check_alone(update: &Update) -> Result<(), String> {
     let root = format!("/{ROOT}");
     let channel = written_members(update, &root).ok_or("the write set is empty")?;
@@ -175,7 +175,7 @@ fn check_type_change(old: &OrdererConfig, new: &OrdererConfig) -> Result<(), Mai
         });
     }
     if from == SOLO && to == ETCDRAFT {
-        return Ok(()); // who the consenters may be is for their type and the node to say
+        return Ok(()); // the consensus type and the node validate the consenters
     }
     if to != BFT {
         return Err(MaintenanceError::Target { old: from, new: to });
@@ -185,7 +185,7 @@ fn check_type_change(old: &OrdererConfig, new: &OrdererConfig) -> Result<(), Mai
     check_mapping(&raft.consenters, &new.consenters)
 }
 
-/// The same members: as many, each with its address and its certificates.
+/// Checks that both sets have the same number of members, with the same addresses and certificates.
 fn check_mapping(raft: &[RaftConsenter], bft: &[BftConsenter]) -> Result<(), MaintenanceError> {
     if bft.is_empty() {
         return Err(MaintenanceError::NoConsenters);

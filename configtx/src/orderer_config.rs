@@ -16,43 +16,43 @@ use crate::keys;
 use crate::organization::{Msps, OrdererOrg};
 use crate::structure::{GroupAt, StructureError};
 
-/// Settings of the ordering service on a channel. Only a checked config yields one.
+/// Validated settings of the ordering service on a channel.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OrdererConfig {
-    /// Which consensus, with what settings.
+    /// The consensus type and its settings.
     pub consensus_type: ConsensusType,
     /// Limits on the size of a block.
     pub batch_size: BatchSize,
     /// How long a block stays open after its first message; above 0.
     pub batch_timeout: Duration,
-    /// A limit on channels that nothing applies.
+    /// A limit on the number of channels. Not enforced.
     pub channels_max: u64,
     pub capabilities: OrdererCapabilities,
-    /// The consenters in the value `Orderers`, in configured order. Solo and raft channels have none there.
+    /// The consenters in the `Orderers` value, in configured order. Empty for solo and Raft channels.
     pub consenters: Vec<Consenter>,
-    /// By name of the group.
+    /// Keyed by group name.
     pub organizations: BTreeMap<String, OrdererOrg>,
 }
 
-/// Which consensus a channel runs.
+/// The consensus type of a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsensusType {
-    /// `etcdraft`, `BFT`, `solo`, or whatever was written.
+    /// `etcdraft`, `BFT`, `solo`, or any other configured string.
     pub kind: String,
-    /// Settings of that consensus, serialized; what they mean depends on the kind.
+    /// Serialized settings, whose format depends on the kind.
     pub metadata: Bytes,
-    /// Whether ordinary messages are let in.
+    /// Whether normal messages are accepted.
     pub state: ConsensusState,
 }
 
 /// State of a channel's consensus type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsensusState {
-    /// Everything is let in.
+    /// All messages are accepted.
     Normal,
-    /// Only config updates, from the orderers' administrators.
+    /// Only config updates from the orderers' administrators are accepted.
     Maintenance,
-    /// A number without a meaning: neither of the two.
+    /// An unknown state number.
     Other(i32),
 }
 
@@ -61,7 +61,7 @@ pub enum ConsensusState {
 pub struct BatchSize {
     /// A block with this many messages is cut.
     pub max_message_count: u32,
-    /// Most bytes of one message, payload and signature.
+    /// Maximum size of one message in bytes, including payload and signature.
     pub absolute_max_bytes: u32,
     /// A block is cut before it grows above this.
     pub preferred_max_bytes: u32,

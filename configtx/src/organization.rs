@@ -51,19 +51,19 @@ impl ApplicationOrg {
     }
 }
 
-/// Reads an organisation of a consortium, of which nothing but its MSP is checked.
+/// Reads an organisation of a consortium. Only its MSP is checked.
 pub(crate) fn read_consortium_org(org: &GroupAt<'_>, msps: &mut Msps) -> Result<(), StructureError> {
     org.check_groups(&[])?;
     org.check_values(&[keys::MSP])?;
     msps.add(org).map(drop)
 }
 
-/// The MSP definitions met while reading a config: path of the organisation's group, and definition.
+/// The MSP definitions found in a config, each with the path of its organisation's group.
 #[derive(Default)]
 pub(crate) struct Msps(Vec<(String, MspConfig)>);
 
 impl Msps {
-    /// Takes over the definition in `org`; returns its MSP ID.
+    /// Records the MSP definition in `org`, and returns its MSP ID.
     fn add(&mut self, org: &GroupAt<'_>) -> Result<String, StructureError> {
         let config: MspConfig = org.value(keys::MSP)?;
         let path = org.path();
@@ -78,7 +78,7 @@ impl Msps {
         Ok(name)
     }
 
-    /// Sets all of them up.
+    /// Sets up all recorded MSPs.
     pub(crate) fn into_manager(self, level: MspLevel) -> Result<MspManager, MspManagerError> {
         MspManager::new(self.0, level)
     }

@@ -2,8 +2,8 @@
 
 /// When a config is checked.
 ///
-/// Before it is ordered, it is safe to refuse more than the reference does. Once it is committed, all nodes must agree,
-/// so exactly the reference's rules apply, or channels fork.
+/// Before a config is ordered, it is safe to be stricter than Fabric. Once it is committed, all nodes must agree, so
+/// exactly Fabric's rules apply; otherwise channels would fork.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
     /// A config that is proposed, or that a node joins with.

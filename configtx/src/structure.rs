@@ -1,4 +1,4 @@
-//! Reading groups of the config tree: which keys may stand where, and values as messages.
+//! Reads the groups of the config tree: checks for allowed keys and decodes values.
 //!
 //! Source: `docs/spec/rules.md` §5 (the table and "Rules of the tree") and §8.1.
 
@@ -8,20 +8,20 @@ use protos::wire::common::ConfigGroup;
 use crate::duration::DurationError;
 use crate::identity::MspManagerError;
 
-/// What is wrong with the groups and values of a config, policies aside.
+/// An error in the groups and values of a config, excluding policies.
 #[derive(Debug, thiserror::Error)]
 pub enum StructureError {
-    /// A sub-group that this place does not know, or any below an organisation.
+    /// A sub-group that is not allowed at this path. Organisations allow none.
     #[error("group {path} is not allowed")]
     UnexpectedGroup { path: String },
-    /// A value whose key its group does not know.
+    /// A value whose key is not allowed in its group.
     #[error("unexpected key {key} among the values of {group}")]
     UnexpectedKey {
         /// The group that holds it.
         group: String,
         key: String,
     },
-    /// A value that is not the message its key stands for.
+    /// A value that does not decode as the message type for its key.
     #[error("value {path} does not decode: {source}")]
     Decode {
         path: String,
@@ -33,10 +33,10 @@ pub enum StructureError {
     /// A block data hashing width other than 4294967295.
     #[error("block data hashing width is {width}, only {} is supported", u32::MAX)]
     HashingWidth { width: u32 },
-    /// No channel-wide address, where capabilities demand one.
+    /// There is no channel-wide address, but the capabilities require one.
     #[error("no orderer addresses are set for the channel")]
     NoOrdererAddresses,
-    /// Channel-wide addresses, where capabilities forbid them.
+    /// There are channel-wide addresses, but the capabilities forbid them.
     #[error("global OrdererAddresses are not allowed with V3_0 capability, use org specific addresses only")]
     GlobalAddresses,
     /// No group `/Channel/Orderer`.
@@ -53,7 +53,7 @@ pub enum StructureError {
         /// `absolute_max_bytes`.
         absolute: u32,
     },
-    /// A batch timeout that is no duration.
+    /// The batch timeout is not a valid duration.
     #[error("batch timeout: {0}")]
     BatchTimeout(#[from] DurationError),
     /// A batch timeout that is not positive.
@@ -65,7 +65,7 @@ pub enum StructureError {
         /// Name of the organisation's group.
         org: String,
     },
-    /// An orderer organisation has no endpoint, where capabilities demand one.
+    /// An orderer organisation has no endpoint, but the capabilities require one.
     #[error("endpoints of org {org} are missing")]
     EndpointsMissing {
         /// Name of the organisation's group.
@@ -85,7 +85,7 @@ pub enum StructureError {
     Msp(#[from] MspManagerError),
 }
 
-/// A group and the path it stands at.
+/// A group with its path.
 #[derive(Clone, Copy)]
 pub(crate) struct GroupAt<'a> {
     group: &'a ConfigGroup,
@@ -129,7 +129,7 @@ impl<'a> GroupAt<'a> {
         self.group.values.contains_key(key)
     }
 
-    /// Refuses values outside `known`.
+    /// Rejects values that are not in `known`.
     pub(crate) fn check_values(&self, known: &[&str]) -> Result<(), StructureError> {
         let mut keys = self.group.values.keys();
         match keys.find(|key| !known.contains(&key.as_str())) {
@@ -141,7 +141,7 @@ impl<'a> GroupAt<'a> {
         }
     }
 
-    /// Refuses sub-groups outside `known`.
+    /// Rejects sub-groups that are not in `known`.
     pub(crate) fn check_groups(&self, known: &[&str]) -> Result<(), StructureError> {
         let mut children = self.children();
         match children.find(|child| !known.contains(&child.name)) {
@@ -150,7 +150,7 @@ impl<'a> GroupAt<'a> {
         }
     }
 
-    /// Reads a value; a missing one is its empty message.
+    /// Decodes a value. A missing value yields the default message.
     pub(crate) fn value<M: Message + Default>(&self, key: &str) -> Result<M, StructureError> {
         let Some(found) = self.group.values.get(key) else {
             return Ok(M::default());

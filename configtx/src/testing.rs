@@ -50,7 +50,7 @@ pub(crate) fn root(bundle: &Bundle) -> ConfigGroup {
     bundle.config().channel_group.clone().unwrap()
 }
 
-/// A group with the version of one in the config and nothing else.
+/// An empty group with the same version as `group`.
 pub(crate) fn bare(group: &ConfigGroup) -> ConfigGroup {
     ConfigGroup {
         version: group.version,
@@ -96,7 +96,7 @@ pub(crate) fn signed(update: &ConfigUpdate, signers: &[&SigningIdentity]) -> Byt
     signed_bytes(&update.encode_to_vec(), signers)
 }
 
-/// The same for an update that is serialized already.
+/// Signs an update that is already serialized.
 pub(crate) fn signed_bytes(update: &[u8], signers: &[&SigningIdentity]) -> Bytes {
     let sign = |signer: &&SigningIdentity| {
         let header = SignatureHeader {
@@ -136,7 +136,7 @@ fn envelope(channel: &str, kind: HeaderType, data: Bytes) -> Envelope {
     }
 }
 
-/// A block of `config`, which `data`, a signed update, has led to.
+/// A block containing `config`, which results from the signed update `data`.
 pub(crate) fn config_block(channel: &str, config: &Config, data: Bytes) -> Block {
     let update = envelope(channel, HeaderType::ConfigUpdate, data).encode_to_vec();
     let config = encode_config_envelope(config, &update);

@@ -1,26 +1,26 @@
-//! Checks a new config against the one before it: what no update may change, whatever its signatures are.
+//! Checks a new config against its predecessor, for changes that no signatures can authorize.
 //!
-//! Source: `docs/spec/rules.md` §8.3, its general part. What the consenter says of its metadata is for its
-//! validator in the crate `consensus`. That channels with `V3_0` have endpoints in every orderer organisation
-//! stands in the structure of the new config already (§8.1).
+//! Source: the general part of `docs/spec/rules.md` §8.3. Consensus metadata is checked by the consenter's validator in
+//! the `consensus` crate. The structure checks (§8.1) already ensure that every orderer organisation of a `V3_0`
+//! channel has endpoints.
 
 use crate::Bundle;
 
 /// A change that no channel may make.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransitionError {
-    /// The application group is gone.
-    #[error("the config in force has an Application group, the new one does not")]
+    /// The application group was removed.
+    #[error("the current config has an Application group, but the new one does not")]
     ApplicationGone,
-    /// The group of a system channel has come or gone.
+    /// The consortiums group was added or removed.
     #[error("group Consortiums may neither appear nor disappear")]
     Consortiums,
-    /// Another consensus type, where capabilities do not know of such a change.
+    /// The consensus type changes, but the capabilities do not allow that.
     #[error(
         "consensus type may not change from {old:?} to {new:?} without channel capability V1_4_2 or later"
     )]
     ConsensusType { old: String, new: String },
-    /// An organisation that stays has another MSP ID.
+    /// An existing organisation changes its MSP ID.
     #[error("organisation {org} may not change its MSP ID from {old} to {new}")]
     MspId {
         /// Path of its group.
@@ -30,7 +30,7 @@ pub enum TransitionError {
     },
 }
 
-/// Checks `new` against `old`, the config in force.
+/// Checks `new` against the current config `old`.
 pub fn check(old: &Bundle, new: &Bundle) -> Result<(), TransitionError> {
     if old.application().is_some() && new.application().is_none() {
         return Err(TransitionError::ApplicationGone);

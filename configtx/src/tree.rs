@@ -32,7 +32,7 @@ pub enum Kind {
     Policy,
 }
 
-/// Which element: kind and absolute path.
+/// Identifies an element by kind and absolute path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     pub kind: Kind,
@@ -40,10 +40,10 @@ pub struct Key {
     pub path: String,
 }
 
-/// One element without what lies below it.
+/// One element, without its descendants.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Element {
-    /// How often it was changed.
+    /// The number of times that the element was changed.
     pub version: u64,
     /// Name or path of the policy that governs changes to it.
     pub mod_policy: String,
@@ -68,7 +68,7 @@ pub struct Members {
     pub policies: BTreeSet<String>,
 }
 
-/// Why a key cannot stand in a configuration.
+/// An error for an illegal key in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("illegal key {key:?} in group {group}: {reason}")]
 pub struct IllegalKey {
@@ -78,7 +78,7 @@ pub struct IllegalKey {
     pub reason: KeyError,
 }
 
-/// Why a text is no legal key.
+/// The reason that a key is illegal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error("it is empty")]
@@ -87,7 +87,7 @@ pub enum KeyError {
     #[error("it is longer than {NAME_BYTES_MAX} bytes")]
     TooLong,
     /// `.` or `..`.
-    #[error("it is a name for a folder")]
+    #[error("it is a reserved directory name")]
     Dots,
     /// Something other than letters, digits, `.` and `-`.
     #[error("it contains illegal characters")]
@@ -124,10 +124,10 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Lays `root` out flat.
+    /// Flattens `root`.
     ///
     /// # Errors
-    /// The first key, in order of depth, that is not legal.
+    /// Returns the first illegal key, in depth-first order.
     pub fn flatten(root: &ConfigGroup) -> Result<Self, IllegalKey> {
         let mut tree = Self::default();
         tree.add_group(format!("/{ROOT}"), root)?;
@@ -176,7 +176,7 @@ impl Tree {
         self.insert(Key::policy(path), element);
     }
 
-    /// Puts `element` at `key`, in place of what was there.
+    /// Inserts `element` at `key`, replacing any existing element.
     pub fn insert(&mut self, key: Key, element: Element) {
         self.elements.insert(key, element);
     }
@@ -185,7 +185,7 @@ impl Tree {
         self.elements.get(key)
     }
 
-    /// The element at `key`, to be changed.
+    /// Returns a mutable reference to the element at `key`.
     pub fn get_mut(&mut self, key: &Key) -> Option<&mut Element> {
         self.elements.get_mut(key)
     }
@@ -218,7 +218,7 @@ impl Tree {
     /// Builds the nested form from the root down. Elements that no group lists are left out.
     ///
     /// # Errors
-    /// A group lists a member (or the root itself is one) that has no element.
+    /// Fails if the root, or a member that a group lists, has no element.
     pub fn rebuild(&self) -> Result<ConfigGroup, MissingMember> {
         self.rebuild_group(&format!("/{ROOT}"))
     }
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flattened_config_is_rebuilt_as_it_was() {
+    fn flatten_and_rebuild_round_trip() {
         assert_eq!(Tree::flatten(&sample()).unwrap().rebuild().unwrap(), sample());
     }
 

@@ -1,18 +1,18 @@
-//! Fields of a config or a config update that this program does not know.
+//! Detects unknown fields in a config or a config update.
 //!
-//! Decoding drops them, but the reference keeps those of groups, values and policies, and compares them. A config
-//! without them would stop every reference node that commits it, so none may be proposed (`docs/spec/rules.md` §7). The
-//! messages inside values and policies are kept as bytes and do not matter.
+//! Decoding drops unknown fields, but Fabric keeps and compares those of groups, values and policies. Fabric nodes
+//! could not commit a config that omits them, so no such config may be proposed (`docs/spec/rules.md` §7). The messages
+//! inside values and policies are kept as bytes and are not affected.
 
 use std::fmt;
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// A field without a meaning, and where it stands.
+/// An unknown field and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownField {
-    /// Messages from the outside in, like `write_set/Orderer/BatchSize`.
+    /// The path of enclosing messages, such as `write_set/Orderer/BatchSize`.
     pub path: String,
     pub number: u32,
 }
@@ -23,7 +23,7 @@ impl fmt::Display for UnknownField {
     }
 }
 
-/// The messages on the way.
+/// The message types that are traversed.
 #[derive(Clone, Copy)]
 enum MessageType {
     Envelope,
@@ -36,9 +36,9 @@ enum MessageType {
 }
 
 enum Field {
-    /// Nothing that could hold unknown fields.
+    /// A field that cannot contain relevant unknown fields.
     Leaf,
-    /// A message, with a name where the field itself has one.
+    /// A nested message, with its field name.
     Message(&'static str, MessageType),
     /// Entries of a map from names to messages.
     Map(MessageType),
@@ -65,17 +65,17 @@ impl MessageType {
     }
 }
 
-/// Finds one in a serialized `common.ConfigUpdate`.
+/// Finds an unknown field in a serialized `common.ConfigUpdate`.
 pub(crate) fn in_update(update: &Bytes) -> Option<UnknownField> {
     find(update.clone(), MessageType::Update, "config update")
 }
 
-/// Finds one in the config of a serialized `common.ConfigEnvelope`.
+/// Finds an unknown field in the config of a serialized `common.ConfigEnvelope`.
 pub(crate) fn in_config(envelope: &Bytes) -> Option<UnknownField> {
     find(envelope.clone(), MessageType::Envelope, "config envelope")
 }
 
-/// None for malformed bytes, which are reported where they are decoded.
+/// Returns `None` for malformed bytes, which are reported when they are decoded.
 fn find(mut message: Bytes, message_type: MessageType, path: &str) -> Option<UnknownField> {
     while message.has_remaining() {
         let (number, wire_type) = decode_key(&mut message).ok()?;
@@ -103,14 +103,14 @@ fn find(mut message: Bytes, message_type: MessageType, path: &str) -> Option<Unk
     None
 }
 
-/// One entry of a map: name, message.
+/// Searches one map entry, which consists of a name and a message.
 fn in_entry(entry: Bytes, below: MessageType, path: &str) -> Option<UnknownField> {
     let (mut name, mut message, mut rest) = (Bytes::new(), Bytes::new(), entry);
     while rest.has_remaining() {
         match decode_key(&mut rest).ok()? {
             (1, wire_type) => name = content(wire_type, &mut rest)?,
             (2, wire_type) => message = content(wire_type, &mut rest)?,
-            // Lost by every decoder, since an entry is no message of its own.
+            // Every decoder drops this field, since a map entry is not a message in its own right.
             (number, wire_type) => skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?,
         }
     }
@@ -138,7 +138,7 @@ mod tests {
     use crate::testing::{channel, root, untouched};
 
     #[test]
-    fn configs_and_updates_of_the_vectors_have_none() {
+    fn test_vectors_have_no_unknown_fields() {
         let current = channel("raft-three");
         let config = crate::encode::encode_config_envelope(current.config(), b"x");
         assert_eq!(in_config(&config.into()), None);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_named_with_its_place() {
+    fn unknown_field_is_reported_with_its_path() {
         // write_set { groups { "Orderer" { field 9 } } }
         let group = [0x48, 1];
         let entry = [&[0x0a, 7][..], b"Orderer", &[0x12, 2], &group].concat();
@@ -165,7 +165,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_bytes_have_an_answer(bytes: Vec<u8>) {
+        fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
             let bytes = Bytes::from(bytes);
             let _ = (in_update(&bytes), in_config(&bytes));
         }

@@ -1,7 +1,7 @@
 //! Certificates and revocation lists in a config that peers and other orderers cannot read.
 //!
-//! A config block with one of them stops programs in Go ([`identity::go_reader`](crate::identity::go_reader)), so
-//! intake refuses it, unless the config in force has it already.
+//! Go programs cannot process a config block that contains one ([`identity::go_reader`](crate::identity::go_reader)),
+//! so intake rejects it unless it is already in the current config.
 
 use crate::Bundle;
 use crate::consensus_metadata::{Consenters, consenters_of};
@@ -13,17 +13,17 @@ use crate::identity::{Certificate, GoFault, Msp};
 pub struct Unreadable {
     /// Path of the organisation's group, or `consenter HOST:PORT`.
     pub owner: String,
-    /// The certificate's subject, for people.
+    /// A description that includes the certificate's subject.
     pub what: String,
     pub fault: GoFault,
 }
 
-/// All that others cannot read in `bundle`.
+/// Returns all objects in `bundle` that other nodes cannot parse.
 pub fn all(bundle: &Bundle) -> Vec<Unreadable> {
     new_ones(bundle, None)
 }
 
-/// What others cannot read in `bundle` and do not have in `current`.
+/// Returns the unparsable objects in `bundle` that are not already in `current`.
 pub(crate) fn new_ones(bundle: &Bundle, current: Option<&Bundle>) -> Vec<Unreadable> {
     let consenters = consenters(bundle);
     let faults = parts(bundle, &consenters)
@@ -61,7 +61,7 @@ fn parts<'a>(
     orgs.chain(consenters.iter().map(of_consenter))
 }
 
-/// Certificates of consenters that read at all; the others are for the consenter's own checks.
+/// Returns the consenter certificates that parse. The consenter's own checks report the others.
 fn consenters(bundle: &Bundle) -> Vec<(String, Certificate)> {
     let address = |host: &str, port: u32| format!("consenter {host}:{port}");
     let pems = match consenters_of(bundle.orderer()) {

@@ -10,7 +10,7 @@ use crate::identity::AnyIdentity;
 
 #[derive(Debug)]
 pub(super) struct ImplicitMeta {
-    /// One for each sub-group that has the policy; the others never hold.
+    /// One per sub-group that has the policy. The other sub-groups count as unsatisfied.
     policies: Vec<Arc<Policy>>,
     sub_groups: usize,
     threshold: Threshold,
@@ -19,8 +19,8 @@ pub(super) struct ImplicitMeta {
 #[derive(Debug, PartialEq, Eq)]
 enum Threshold {
     AtLeast(usize),
-    /// How the reference treats an unknown rule number. Intake refuses it; in a committed block all nodes must treat it
-    /// alike.
+    /// Fabric's behaviour for an unknown rule number. Intake rejects such a rule, but in a committed block all nodes
+    /// must treat it alike.
     None,
 }
 
@@ -35,7 +35,7 @@ impl ImplicitMeta {
         }
     }
 
-    /// True when the rule's number means nothing (`docs/spec/rules.md` §9).
+    /// Returns true if the rule number is unknown (`docs/spec/rules.md` §9).
     pub(super) fn is_unknown(&self) -> bool {
         self.threshold == Threshold::None
     }
@@ -45,12 +45,12 @@ impl ImplicitMeta {
         &self.policies
     }
 
-    /// How many sub-groups there are.
+    /// The number of sub-groups.
     pub(super) fn sub_groups(&self) -> usize {
         self.sub_groups
     }
 
-    /// How many policies must hold; none when the rule means nothing.
+    /// The number of policies that must be satisfied, or `None` if the rule is unknown.
     pub(super) fn needed(&self) -> Option<usize> {
         match self.threshold {
             Threshold::AtLeast(count) => Some(count),

@@ -3,7 +3,7 @@
 use super::{Policy, Rule};
 use crate::identity::{AnyIdentity, IdentityError, Principal};
 
-/// Roles and organizational units that are listed. A policy may ask for thousands.
+/// Maximum number of roles or organizational units in a message. A policy may name thousands.
 const LISTED_MAX: usize = 8;
 
 /// Why a signature does not count.
@@ -16,7 +16,7 @@ pub(crate) enum RejectedSignature {
 }
 
 impl Policy {
-    /// Why `identities`, the valid ones of `given` signatures, do not satisfy it.
+    /// Explains why `identities`, the valid signers among `given` signatures, do not satisfy the policy.
     pub(super) fn lack(&self, identities: &[AnyIdentity], given: usize) -> String {
         let asked = self.principals();
         let is_unfit = |identity: &&AnyIdentity| !asked.iter().any(|principal| identity.satisfies(principal));
@@ -69,7 +69,7 @@ fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
         AnyIdentity::Idemix(identity) => (format!("Idemix, OU={}", identity.organizational_unit()), false),
     };
     let units = if units.is_empty() { "no OU" } else { &units };
-    // The principals of its own organisation are the most useful. If there are none, all are listed.
+    // Principals of the identity's own organisation are the most useful. If there are none, list all.
     let of_own = asked.iter().filter(|principal| principal.is_of(msp_id));
     let mut roles = listed(of_own.map(ToString::to_string));
     if roles.is_empty() {
@@ -86,7 +86,7 @@ fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
     format!("{msp_id} ({units}) is none of {roles}{hint}")
 }
 
-/// The first of `all`, each once.
+/// Joins the first distinct items of `all`.
 fn listed(all: impl Iterator<Item = String>) -> String {
     let mut shown: Vec<String> = Vec::new();
     for one in all {

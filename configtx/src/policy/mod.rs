@@ -4,7 +4,7 @@
 //! [SignedData] --verify, one by one--> [Identity] --Policy--> satisfied or not
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `signature` | n-of trees over principals, each identity used once |
 //! | `implicit` | any, all or the majority of the sub-groups' policies |
@@ -30,7 +30,7 @@ use signature::SignaturePolicy;
 pub use state::{Asks, PolicyState, SignerName};
 pub use tree::{PolicyFault, PolicyTree, PolicyTreeError};
 
-/// One signature, as it arrives.
+/// A signature as received.
 #[derive(Clone, Copy, Debug)]
 pub struct SignedData<'a> {
     /// The encoded `SerializedIdentity` of the signer.
@@ -43,7 +43,7 @@ pub struct SignedData<'a> {
 /// Why a policy is not satisfied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyError {
-    /// The signatures that count are not enough.
+    /// There are not enough valid signatures.
     #[error("policy {policy} is not satisfied: {reason}")]
     NotSatisfied {
         policy: String,
@@ -53,7 +53,7 @@ pub enum PolicyError {
     /// There is no such policy, so it is never satisfied.
     #[error("policy {policy:?} does not exist")]
     Unknown {
-        /// As it was asked for.
+        /// The requested policy name.
         policy: String,
     },
 }
@@ -75,13 +75,14 @@ impl Policy {
         &self.path
     }
 
-    /// Verifies the signatures, each by itself, and evaluates over the identities behind the good ones.
+    /// Verifies each signature individually, and evaluates the policy over the signers of the valid ones.
     pub fn evaluate(&self, signed: &[SignedData<'_>]) -> Result<(), PolicyError> {
         let (accepted, uncounted) = accept(&self.msps, signed);
         self.evaluate_verified(&accepted, signed.len(), uncounted.as_ref())
     }
 
-    /// Evaluates over the distinct signers behind the valid ones of `given` signatures. `rejected` is the fault of an invalid one.
+    /// Evaluates the policy over the distinct valid signers of `given` signatures. `rejected` is the error of one
+    /// invalid signature.
     pub(crate) fn evaluate_verified(
         &self,
         signers: &[AnyIdentity],
@@ -114,7 +115,7 @@ impl Policy {
         })
     }
 
-    /// MSP IDs that its own rule names and no organisation has.
+    /// Returns the MSP IDs in this policy's own rule that belong to no organisation.
     fn unknown_msp_ids(&self) -> Vec<&str> {
         let mut asked = Vec::new();
         if let Rule::Signature(rule) = &self.rule {
@@ -142,15 +143,15 @@ fn as_signers(identities: &[Arc<Identity>]) -> Vec<AnyIdentity> {
     identities.iter().cloned().map(AnyIdentity::X509).collect()
 }
 
-/// The identities behind signatures that verify, in order, each once.
+/// Returns the distinct signers of the valid signatures, in order.
 ///
-/// An identity that does not read is skipped, and so is a bad signature; a later good one of the same
-/// identity still counts. Nothing is validated here beyond what reading an identity needs.
+/// Unparsable identities and invalid signatures are skipped. A later valid signature by the same identity still counts.
+/// Identities are validated only as far as parsing requires.
 pub fn accepted_identities(msps: &MspManager, signed: &[SignedData<'_>]) -> Vec<AnyIdentity> {
     accept(msps, signed).0
 }
 
-/// The same, and why the last one that does not count does not.
+/// Like [`accepted_identities`], but also returns the error of the last rejected signature.
 fn accept(msps: &MspManager, signed: &[SignedData<'_>]) -> (Vec<AnyIdentity>, Option<RejectedSignature>) {
     let (mut valid, mut uncounted) = (Vec::new(), None);
     for one in signed {
@@ -172,7 +173,7 @@ pub(crate) fn distinct_signers(identities: Vec<AnyIdentity>) -> Vec<AnyIdentity>
     distinct.cloned().collect()
 }
 
-/// The identity behind a valid signature.
+/// Verifies a signature and returns its signer.
 pub(crate) fn verified_signer(
     msps: &MspManager,
     signed: &SignedData<'_>,

@@ -54,7 +54,7 @@ impl SignaturePolicy {
         &self.principals
     }
 
-    /// Adds those that its rule names, which may be fewer.
+    /// Appends the principals that the rule refers to, which may be a subset of all.
     pub(super) fn add_asked<'a>(&'a self, asked: &mut Vec<&'a Principal>) {
         let indices = self.rule.principals();
         asked.extend(indices.iter().map(|index| &self.principals[*index]));
@@ -139,7 +139,7 @@ impl Rule {
     }
 }
 
-/// Which identities have been counted, and in which order they were.
+/// The identities counted so far, in the order of use.
 struct UsedIdentities {
     used: Vec<bool>,
     order: Vec<usize>,

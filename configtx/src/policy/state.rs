@@ -1,4 +1,4 @@
-//! Which signatures a policy needs, and which it has: for operators who collect them.
+//! Reports the signatures that a policy has and still needs, for operators who collect them.
 
 use std::sync::Arc;
 
@@ -16,27 +16,28 @@ pub struct PolicyState {
     pub asks: Asks,
 }
 
-/// What a policy asks for.
+/// The requirements of a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asks {
     Signatures {
         /// The rule in words, like `1 of [Org1MSP.admin]`.
         rule: String,
-        /// Those of the signers that are one of its principals.
+        /// The signers that match one of the principals.
         signed: Vec<SignerName>,
-        /// Its principals that none of the signers is.
+        /// The principals that no signer matches.
         open: Vec<String>,
     },
     SubPolicies {
-        /// How many must hold; none for a rule without a meaning, which holds exactly when no sub-policy does.
+        /// The number of sub-policies that must be satisfied. `None` for an unknown rule, which is satisfied exactly
+        /// when no sub-policy is.
         needed: Option<usize>,
-        /// How many sub-groups there are; those without such a policy count and never hold.
+        /// The number of sub-groups, including those without such a policy, which count as unsatisfied.
         sub_groups: usize,
         parts: Vec<PolicyState>,
     },
 }
 
-/// A signer, for operators.
+/// A human-readable name of a signer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SignerName {
     /// The MSP of the signer.

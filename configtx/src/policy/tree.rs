@@ -32,7 +32,7 @@ pub struct PolicyTreeError {
     pub fault: PolicyFault,
 }
 
-/// What keeps a policy from compiling.
+/// The reason that a policy does not compile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyFault {
     /// The entry holds no policy.
@@ -47,10 +47,10 @@ pub enum PolicyFault {
     /// Only version 0 exists.
     #[error("has version {found}, only 0 is known")]
     Version { found: i32 },
-    /// A rule, at the top or below, has no alternative.
+    /// A rule at some level has no type.
     #[error("has an empty rule")]
     NoRule,
-    /// A rule names a principal that is not there.
+    /// A rule refers to a principal index that is out of range.
     #[error("names principal {index} of {principals}")]
     Index { index: i32, principals: usize },
 }
@@ -61,7 +61,7 @@ impl PolicyTree {
         compile_group(ROOT, root, msps).map(|table| Self { table })
     }
 
-    /// The policy of this name, seen from the root: `/Channel/Orderer/Admins` or `Orderer/Admins`.
+    /// Returns the policy with this absolute or root-relative name: `/Channel/Orderer/Admins` or `Orderer/Admins`.
     pub fn get(&self, name: &str) -> Option<&Arc<Policy>> {
         find(&self.table, ROOT, name)
     }
@@ -87,8 +87,8 @@ impl PolicyTree {
         self.table.values()
     }
 
-    /// The path of each policy that names an MSP ID which no organisation has, with that ID. Whoever adds an
-    /// organisation with this ID can sign for it.
+    /// Returns the path of each policy that names an MSP ID which no organisation has, with that ID. An organisation
+    /// added later with this ID could sign for the policy.
     pub fn unknown_msp_ids(&self) -> BTreeSet<(&str, &str)> {
         self.iter()
             .flat_map(|policy| {
@@ -98,8 +98,8 @@ impl PolicyTree {
             .collect()
     }
 
-    /// Implicit meta policies whose rule is none of ANY, ALL, MAJORITY. They must be refused at intake, and
-    /// taken as they are in a committed block (`docs/spec/rules.md` §9).
+    /// Returns the implicit meta policies whose rule is not ANY, ALL or MAJORITY. They must be rejected at intake, but
+    /// accepted in a committed block (`docs/spec/rules.md` §9).
     pub fn with_unknown_rule(&self) -> impl Iterator<Item = &Arc<Policy>> {
         self.iter()
             .filter(|policy| matches!(&policy.rule, Rule::ImplicitMeta(rule) if rule.is_unknown()))

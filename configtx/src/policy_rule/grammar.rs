@@ -1,4 +1,4 @@
-//! The grammar of signature rules, read from left to right without going back.
+//! A left-to-right parser for signature rules, without backtracking.
 
 use protos::wire::common::msp_role::MspRoleType;
 use protos::wire::common::{MspPrincipal, SignaturePolicy, SignaturePolicyEnvelope, signature_policy};
@@ -16,12 +16,12 @@ enum Argument {
     Gate(Gate),
 }
 
-/// How many of its arguments a gate asks for.
+/// The number of arguments that a gate requires to be satisfied.
 #[derive(Clone, Copy)]
 enum Required {
     All,
     One,
-    /// As many as its first argument says.
+    /// The number given as the first argument.
     Number,
 }
 
@@ -35,7 +35,7 @@ impl<'a> Parser<'a> {
         Self { rule, rest: rule }
     }
 
-    /// Where reading has come to, in characters from 1.
+    /// The current one-based position, in characters.
     pub(super) fn column(&self) -> usize {
         let read = self.rule.len() - self.rest.len();
         self.rule[..read].chars().count() + 1
@@ -62,7 +62,7 @@ impl<'a> Parser<'a> {
             return Err(Fault::TooDeep);
         }
         let wanted = self.gate_name()?;
-        self.punctuation('(', "( behind the gate's name")?;
+        self.punctuation('(', "( after the gate's name")?;
         let number = match wanted {
             Required::Number => self.count()?,
             Required::All | Required::One => 0,
@@ -76,7 +76,7 @@ impl<'a> Parser<'a> {
         if arguments.is_empty() {
             return Err(Fault::Empty);
         }
-        // One more than the arguments is allowed, as in the reference: such a rule is never satisfied.
+        // As in Fabric, `n` may exceed the number of arguments by one. Such a rule is never satisfied.
         if u64::from(n) > arguments.len() as u64 + 1 {
             return Err(Fault::TooMany {
                 n,
@@ -104,7 +104,7 @@ impl<'a> Parser<'a> {
         Ok(wanted)
     }
 
-    /// The first argument of `OutOf`, and the comma behind it.
+    /// Parses the first argument of `OutOf` and the comma after it.
     fn count(&mut self) -> Result<u32, Fault> {
         self.skip_blanks();
         let bare = || {
@@ -117,11 +117,11 @@ impl<'a> Parser<'a> {
         let n = text.parse().ok().filter(|_| digits);
         let n = n.ok_or_else(|| self.expected("a number"))?;
         self.rest = after;
-        self.punctuation(',', ", behind the number")?;
+        self.punctuation(',', ", after the number")?;
         Ok(n)
     }
 
-    /// Everything up to the closing bracket, and that.
+    /// Parses the arguments and the closing parenthesis.
     fn arguments(&mut self, depth: usize) -> Result<Vec<Argument>, Fault> {
         let mut arguments = Vec::new();
         loop {
@@ -150,15 +150,14 @@ impl<'a> Parser<'a> {
         Err(self.expected("a principal such as 'Org1MSP.member', or a gate"))
     }
 
-    /// A text in quotes at this place, if there is one, and what follows it.
+    /// Returns the quoted string at the current position, if any, and the text after it.
     fn quoted(&self) -> Result<Option<(&'a str, &'a str)>, Fault> {
         let Some(quote) = self.rest.chars().next().filter(|c| matches!(c, '\'' | '"' | '`')) else {
             return Ok(None);
         };
         let inside = &self.rest[1..];
         let ends = inside.split_once(quote);
-        ends.map(Some)
-            .ok_or_else(|| self.expected("a text with a quote at its end"))
+        ends.map(Some).ok_or_else(|| self.expected("a closing quote"))
     }
 
     fn punctuation(&mut self, wanted: char, named: &'static str) -> Result<(), Fault> {
@@ -209,7 +208,7 @@ fn principal(text: &str) -> Result<MspPrincipal, Fault> {
 }
 
 impl Gate {
-    /// The gate as a message; its principals go to the end of `identities`, those of inner gates first.
+    /// Converts the gate to a message, and appends its principals to `identities`, starting with those of inner gates.
     fn number(self, identities: &mut Vec<MspPrincipal>) -> SignaturePolicy {
         enum Numbered {
             Rule(SignaturePolicy),

@@ -23,26 +23,26 @@ use protos::wire::common::{ImplicitMetaPolicy, Policy, SignaturePolicyEnvelope};
 
 use grammar::Parser;
 
-/// How deep gates may stand in each other.
+/// Maximum nesting depth of gates.
 ///
 /// Nodes read at most 100 nested messages, and each gate is two of them: no node could join a channel with deeper ones.
 pub const GATES_NESTED_MAX: usize = 32;
 
-/// Most characters of a rule that an error shows.
+/// Maximum number of characters of a rule shown in an error.
 const SHOWN_MAX: usize = 200;
 
-/// Why a text is no policy.
+/// An error from parsing a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyRuleError {
-    /// Neither of the two types.
+    /// The type is neither `ImplicitMeta` nor `Signature`.
     #[error("unknown policy type {found:?}: it is ImplicitMeta or Signature")]
     Type { found: String },
-    /// Not two words with one blank between them.
+    /// The rule is not two words separated by one space.
     #[error(
         "implicit rule {rule:?} should be two words with one blank between them, such as \"ANY Readers\""
     )]
     ImplicitWords { rule: String },
-    /// The first word of an implicit rule is none of the three.
+    /// The first word of an implicit rule is not ANY, ALL or MAJORITY.
     #[error("implicit rule {rule:?} begins with {found:?}: it is ANY, ALL or MAJORITY")]
     ImplicitQuantity {
         rule: String,
@@ -53,43 +53,42 @@ pub enum PolicyRuleError {
     #[error("signature rule {:?}, column {column}: {fault}", around(rule, *column))]
     Signature {
         rule: String,
-        /// Where the fault is, in characters from 1.
+        /// One-based position of the error, in characters.
         column: usize,
         fault: Fault,
     },
 }
 
-/// What is wrong in a signature rule.
+/// An error in a signature rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Something else was expected there.
+    /// An unexpected token.
     #[error("expected {expected}, found {found}")]
     Expected { expected: &'static str, found: String },
     /// No gate has this name.
-    #[error("unknown gate {found:?}: it is AND, And, OR, Or, OutOf, OUTOF or outof")]
+    #[error("unknown gate {found:?}: expected AND, And, OR, Or, OutOf, OUTOF or outof")]
     Gate { found: String },
     /// A principal without a known role.
     #[error("principal {found:?} does not end in .member, .admin, .client, .peer or .orderer")]
     Role { found: String },
     /// A principal whose MSP id a rule cannot express.
-    #[error("MSP id {found:?} in a rule is made of letters, digits, dots and dashes")]
+    #[error("MSP id {found:?} in a rule may contain only letters, digits, dots and dashes")]
     MspId { found: String },
-    /// A gate around nothing.
+    /// A gate has no arguments.
     #[error("a gate needs at least one principal or gate in it")]
     Empty,
     /// More signatures than could ever be given.
     #[error("{n} of {arguments} can never be met")]
     TooMany {
-        /// How many it asks for.
+        /// The required number.
         n: u32,
         arguments: usize,
     },
-    /// Gates in gates in gates.
-    #[error("gates stand in each other deeper than {GATES_NESTED_MAX}")]
+    #[error("gates are nested deeper than {GATES_NESTED_MAX}")]
     TooDeep,
 }
 
-/// A rule as an error shows it: of a long one, what stands around the fault.
+/// Shortens a long rule to the text around the error.
 fn around(rule: &str, column: usize) -> String {
     let count = rule.chars().count();
     if count <= SHOWN_MAX {
@@ -119,8 +118,7 @@ pub fn parse_policy(kind: &str, rule: &str) -> Result<Policy, PolicyRuleError> {
     })
 }
 
-/// Reads `ANY`, `ALL` or `MAJORITY` with the name of the policies one level below, which may be any text
-/// without blanks.
+/// Parses `ANY`, `ALL` or `MAJORITY` followed by the name of the sub-policies, which may be any text without spaces.
 pub fn parse_implicit(rule: &str) -> Result<ImplicitMetaPolicy, PolicyRuleError> {
     let words = rule.split_once(' ').filter(|(_, name)| !name.contains(' '));
     let Some((quantity, sub_policy)) = words else {
@@ -147,8 +145,8 @@ pub fn parse_implicit(rule: &str) -> Result<ImplicitMetaPolicy, PolicyRuleError>
 
 /// Reads a gate over principals and gates.
 ///
-/// `OutOf` takes a number from 0 to one more than it has arguments, with or without quotes. Blanks may stand
-/// between all parts, a comma behind the last argument.
+/// `OutOf` accepts a quoted or unquoted number from 0 to the number of its arguments plus one. Whitespace between
+/// tokens and a trailing comma are allowed.
 pub fn parse_signature(rule: &str) -> Result<SignaturePolicyEnvelope, PolicyRuleError> {
     let mut parser = Parser::new(rule);
     parser.whole_rule().map_err(|fault| PolicyRuleError::Signature {

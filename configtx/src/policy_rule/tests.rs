@@ -69,12 +69,12 @@ fn every_spelling_of_the_grammar_is_read() {
 }
 
 #[test]
-fn what_is_no_rule_is_refused_with_its_place() {
+fn invalid_rule_is_rejected_with_its_column() {
     let cases = [
         ("or('A.admin')", 1, "unknown gate \"or\""),
         ("OR('A.admin'", 13, "expected , or ), found the end of the rule"),
         ("OR()", 5, "a gate needs at least one"),
-        ("OutOf(1)", 8, "expected , behind the number, found ')'"),
+        ("OutOf(1)", 8, "expected , after the number, found ')'"),
         ("OutOf(1,)", 10, "a gate needs at least one"),
         ("OutOf(3, 'A.admin')", 20, "3 of 1 can never be met"),
         ("OutOf(-1, 'A.admin')", 7, "expected a number, found '-'"),
@@ -86,14 +86,14 @@ fn what_is_no_rule_is_refused_with_its_place() {
         ("OR('.admin')", 4, "MSP id \"\""),
         ("OR('Org1_MSP.admin')", 4, "MSP id \"Org1_MSP\""),
         ("OR('K\u{f6}ln.admin')", 4, "MSP id"),
-        ("OR('A.admin\")", 4, "a text with a quote at its end"),
+        ("OR('A.admin\")", 4, "a closing quote"),
         ("OR(,)", 4, "expected a principal"),
         ("OR('A.admin',,)", 14, "expected a principal"),
         ("OR('A.admin' 'B.admin')", 14, "expected , or )"),
         ("OR('A.admin') x", 15, "expected the end of the rule, found 'x'"),
         ("'A.admin'", 1, "expected a gate such as OR(...), found '\\''"),
         ("", 1, "expected a gate"),
-        ("OR", 3, "expected ( behind the gate's name"),
+        ("OR", 3, "expected ( after the gate's name"),
         ("\u{e9}\u{e9}('A.admin')", 1, "unknown gate"),
     ];
     for (rule, column, text) in cases {
@@ -104,7 +104,7 @@ fn what_is_no_rule_is_refused_with_its_place() {
 }
 
 #[test]
-fn gates_nest_as_deep_as_a_node_can_read() {
+fn nesting_limit_matches_what_nodes_can_decode() {
     let nested = |depth: usize| format!("{}'A.peer'{}", "OR(".repeat(depth), ")".repeat(depth));
     let deepest = parse_policy("Signature", &nested(GATES_NESTED_MAX)).unwrap();
     assert!(SignaturePolicyEnvelope::decode(deepest.value).is_ok());
@@ -113,7 +113,7 @@ fn gates_nest_as_deep_as_a_node_can_read() {
 }
 
 #[test]
-fn of_a_long_rule_an_error_shows_what_stands_around_the_fault() {
+fn error_shows_excerpt_of_long_rule() {
     let deep = parse_signature(&"OR(".repeat(5000)).unwrap_err().to_string();
     assert!(deep.starts_with("signature rule \"OR(OR(") && deep.contains("deeper than 32"));
     assert!(deep.len() < 300, "{} bytes", deep.len());
@@ -167,7 +167,7 @@ fn policy_types_are_exact() {
 
 proptest! {
     #[test]
-    fn no_text_makes_parsing_panic(
+    fn arbitrary_text_never_panics(
         rule in r#"(AND|OR|OutOf|outof|\(|\)|,|'|"|`| |A\.admin|'B\.peer'|[0-9]|\PC){0,24}"#,
         kind in "Signature|ImplicitMeta|.{0,3}",
     ) {

@@ -1,4 +1,4 @@
-//! Why an update does not apply to a config.
+//! Errors from applying an update to a config.
 
 use std::fmt;
 
@@ -7,37 +7,31 @@ use protos::ChannelId;
 use crate::policy::SignerName;
 use crate::tree::{IllegalKey, Key, KeyError, MissingMember};
 
-/// Unmet policies that a text names; the others are counted.
+/// Maximum number of unmet policies named in a message. The rest are only counted.
 const SHOWN_MAX: usize = 3;
 
-/// Why an update does not apply. Nothing was changed.
+/// An error from applying an update. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError {
-    /// Not the message it should be.
     #[error("{what} does not decode: {source}")]
     Decode {
         what: &'static str,
         source: prost::DecodeError,
     },
-    /// It was made for another channel.
+    /// The update is for a different channel.
     #[error("config update is for channel {found:?}, this is channel {expected}")]
-    Channel {
-        /// The channel it names.
-        found: String,
-        /// The channel it came to.
-        expected: ChannelId,
-    },
+    Channel { found: String, expected: ChannelId },
     /// A key in one of its sets is illegal.
     #[error("{set}: {source}")]
     Key { set: Set, source: IllegalKey },
-    /// It was computed against something the config does not have.
+    /// The read set has an element that the config lacks.
     #[error(
-        "read set has {element}, which the config in force does not have; compute the update from the newest config"
+        "read set has {element}, which the current config does not have; compute the update from the newest config"
     )]
     ReadMissing { element: Key },
-    /// It was computed against another config.
+    /// The update was computed from a different config.
     #[error(
-        "read set has {element} at version {found}, the config in force has it at version {current}; compute the \
+        "read set has {element} at version {found}, the current config has it at version {current}; compute the \
          update from the newest config"
     )]
     ReadVersion {
@@ -47,36 +41,29 @@ pub enum UpdateError {
         /// Version in the config.
         current: u64,
     },
-    #[error(
-        "update has no effect: its write set has nothing that its read set does not have at the same version"
-    )]
+    #[error("update has no effect: every element of its write set is in its read set at the same version")]
     NoEffect,
     /// A written element without a mod policy.
     #[error("mod_policy of {element} is not set")]
     NoModPolicy { element: Key },
-    /// A written element whose mod policy cannot be the name of a policy.
+    /// The mod policy of a written element is not a valid policy name.
     #[error("mod_policy {mod_policy:?} of {element} has an invalid path element: {reason}")]
     ModPolicy {
         element: Key,
-        /// As written.
         mod_policy: String,
         reason: KeyError,
     },
-    /// A new element that does not begin at 0.
+    /// A new element has a version other than 0.
     #[error("{element} is new and written at version {found}, expected 0")]
-    NewVersion {
-        element: Key,
-        /// As written.
-        found: u64,
-    },
+    NewVersion { element: Key, found: u64 },
     /// A changed element that is not written at the next version.
     #[error(
-        "{element} is written at version {found}, expected {}: the config in force has it at version {current}",
+        "{element} is written at version {found}, expected {}: the current config has it at version {current}",
         current.wrapping_add(1)
     )]
     Version {
         element: Key,
-        /// As written.
+        /// Version in the write set.
         found: u64,
         /// Version in the config.
         current: u64,
@@ -85,11 +72,11 @@ pub enum UpdateError {
     /// are.
     #[error("header of config signature {index} does not decode: {source}")]
     SignatureHeader {
-        /// Which signature, from 0.
+        /// Zero-based index of the signature.
         index: usize,
         source: prost::DecodeError,
     },
-    /// The signatures are not enough.
+    /// The signatures are insufficient.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// The X.509 signatures are not enough, and this build cannot verify others.
@@ -105,7 +92,7 @@ pub enum UpdateError {
 /// One of the two sets of an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Set {
-    /// What it was computed against.
+    /// The elements that the update was computed from.
     Read,
     Write,
 }
@@ -122,9 +109,9 @@ impl fmt::Display for Set {
 /// Policies that the signatures of an update do not satisfy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Denied {
-    /// At least one, in the order of their elements.
+    /// Never empty, and ordered by element.
     pub unmet: Vec<UnmetPolicy>,
-    /// Signatures given.
+    /// Number of signatures on the update.
     pub given: usize,
     /// Each signer whose signature counts.
     pub counted: Vec<SignerName>,

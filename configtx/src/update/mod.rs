@@ -1,13 +1,12 @@
-//! Config updates: what one changes, whether its signatures allow that, and the config it leads to.
+//! Config updates: computes their changes, checks their signatures and builds the resulting config.
 //!
 //! ```text
 //! bytes -> Update -> delta: read set and versions hold? -> authorize: policies over the signatures
 //!                                                              '-> overlay the config, rebuild -> Outcome
 //! ```
 //!
-//! Nothing here is stricter than the reference: configs in committed blocks are computed again by this code
-//! (`docs/spec/rules.md` §7), and another result would be a fork. What intake refuses beyond that is in
-//! [`validator`](crate::validator).
+//! This module is never stricter than Fabric: it recomputes the configs in committed blocks (`docs/spec/rules.md` §7),
+//! and a different result would be a fork. Additional intake checks are in [`validator`](crate::validator).
 
 mod error;
 #[cfg(test)]
@@ -47,7 +46,7 @@ struct EnvelopeOutline {
     signatures: Vec<()>,
 }
 
-/// A config update as it was sent, laid out flat. It was compared with no config yet.
+/// A flattened config update that has not yet been compared with a config.
 #[derive(Clone, Debug)]
 pub struct Update {
     channel: String,
@@ -63,26 +62,26 @@ pub struct Update {
 #[derive(Clone, Copy, Debug)]
 pub struct Change<'a> {
     pub key: &'a Key,
-    /// As the config has it; none when the update adds it.
+    /// The element in the current config. `None` if the update adds it.
     pub old: Option<&'a Element>,
-    /// As the update writes it.
+    /// The element in the write set.
     pub new: &'a Element,
 }
 
-/// What an update leads to.
+/// The result of applying an update.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
     /// The new config, at the next sequence.
     pub config: Config,
-    /// Elements that the update writes and the new config does not hold, because no group lists them. Intake
-    /// refuses such an update; in a committed block it stands.
+    /// Elements that the update writes but the new config omits, because no group lists them. Intake rejects such an
+    /// update, but it is accepted in a committed block.
     pub lost: Vec<Key>,
 }
 
 /// The signers of an update.
 #[derive(Clone, Debug)]
 pub struct Signers {
-    /// Signatures given.
+    /// Number of signatures on the update.
     pub given: usize,
     /// The identities whose signature verified, in order, each once.
     pub accepted: Vec<AnyIdentity>,
@@ -144,26 +143,26 @@ impl Update {
         &self.channel
     }
 
-    /// What it writes, unchanged members of written groups included.
+    /// The write set, including unchanged members of written groups.
     pub fn write_set(&self) -> &Tree {
         &self.write_set
     }
 
-    /// A field that this program does not know and would lose.
+    /// Returns an unknown field that decoding would drop.
     pub fn unknown_field(&self) -> Option<UnknownField> {
         unknown_field::in_update(&self.signed)
     }
 
-    /// Checks the update against `current` and its signatures against the policies of `current`, and computes
-    /// the new config. Whether that config is any good is not looked at.
+    /// Checks the update and its signatures against `current`, and computes the new config. Does not validate the new
+    /// config.
     pub fn apply(&self, current: &Bundle) -> Result<Outcome, UpdateError> {
         let delta = self.delta(current)?;
         authorize(&delta, &self.signers(current.msps())?, current)?;
         Ok(outcome(&delta, current.tree(), current.sequence())?)
     }
 
-    /// What the update changes: elements of the write set, without those that the read set has at the same
-    /// version. Checks channel, read set, versions and the texts of mod policies.
+    /// Returns the changed elements: those in the write set that the read set does not have at the same version. Checks
+    /// the channel, read set, versions and mod policy syntax.
     pub fn delta<'a>(&'a self, current: &'a Bundle) -> Result<Vec<Change<'a>>, UpdateError> {
         if self.channel != current.channel_id().as_str() {
             return Err(UpdateError::Channel {
@@ -213,10 +212,10 @@ impl Update {
         Ok(())
     }
 
-    /// Verifies the signatures, each by itself; those that do not count are skipped.
+    /// Verifies each signature individually, and skips invalid ones.
     ///
     /// # Errors
-    /// A signature's header does not decode, which spoils the whole update.
+    /// Fails if a signature header does not decode, which invalidates the whole update.
     pub fn signers(&self, msps: &MspManager) -> Result<Signers, UpdateError> {
         let (mut given, mut accepted) = (0, Vec::new());
         let (mut counted, mut verified) = (BTreeSet::new(), BTreeSet::new());
@@ -328,7 +327,7 @@ impl Change<'_> {
         }
     }
 
-    /// The text alone: the policy need not exist.
+    /// Checks only the syntax. The policy need not exist.
     fn check_mod_policy(&self) -> Result<(), UpdateError> {
         let text = &self.new.mod_policy;
         if text.is_empty() {
@@ -345,11 +344,11 @@ impl Change<'_> {
             })
     }
 
-    /// The policy that must hold for this change, by path and as it is in `policies`; none where no policy is
-    /// asked because the element is new.
+    /// Returns the path of the policy that governs this change, and that policy if it is in `policies`. Returns `None`
+    /// for a new element, which needs no policy.
     ///
-    /// It is the one the element names *now*: absolute, or seen from the group that holds the element, or from
-    /// the group itself where the element is one (`docs/spec/rules.md` §6).
+    /// The element's *current* mod policy applies. A relative name is resolved from the element's parent group, or from
+    /// the element itself if it is a group (`docs/spec/rules.md` §6).
     pub fn governed_by<'p>(&self, policies: &'p PolicyTree) -> Option<(String, Option<&'p Arc<Policy>>)> {
         let name = &self.old?.mod_policy;
         let group = governing_group(self.key);
@@ -373,13 +372,13 @@ fn governing_group(key: &Key) -> &str {
 }
 
 impl Signers {
-    /// Each signer that counts, in words.
+    /// Returns the names of the accepted signers.
     pub fn names(&self) -> Vec<SignerName> {
         self.accepted.iter().map(AnyIdentity::name).collect()
     }
 }
 
-/// Which policies hold for a set of signers. Many changes ask for the same few policies.
+/// Caches policy results for a set of signers, since many changes require the same few policies.
 struct Verdicts<'a> {
     signers: &'a Signers,
     known: BTreeMap<String, bool>,

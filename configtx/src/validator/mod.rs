@@ -6,7 +6,7 @@
 //! | computes the config from the update (`docs/spec/rules.md` §7) | yes | yes, and compares |
 //! | structure and capabilities (§8.1, §8.2) | yes | yes |
 //! | against the config before it (§8.3) | yes | no |
-//! | refuses more than the reference ([`IntakeRefusal`]) | yes | never: it would fork |
+//! | stricter than Fabric ([`IntakeRefusal`]) | yes | never: it would fork |
 //!
 //! The processor checks the consenter's part of §8.3 and the maintenance step (§8.4), since it has the consenters and
 //! the wrapped envelope. Last of all, and only at intake, it verifies the [`consenters`] against the MSPs.
@@ -32,37 +32,38 @@ pub mod consenters;
 #[cfg(test)]
 mod tests;
 
-/// Differing elements that a text names; the others are counted.
+/// Maximum number of elements named in a message. The rest are only counted.
 const SHOWN_MAX: usize = 3;
 
-/// A config update that may be ordered as far as this crate can say, and the config it leads to.
+/// A config update that passed this crate's checks, and the resulting config.
 #[derive(Debug)]
 pub struct Proposal {
     pub update: Update,
     pub bundle: Bundle,
 }
 
-/// Why an update is not ordered. A bad request.
+/// The reason that an update is rejected as a bad request.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// It does not apply to the config in force.
+    /// The update does not apply to the current config.
     #[error(transparent)]
     Update(#[from] UpdateError),
-    /// The config it leads to is not valid.
+    /// The resulting config is invalid.
     #[error(transparent)]
     Bundle(#[from] BundleError),
-    /// The config it leads to needs more than this program has.
+    /// The resulting config requires unsupported capabilities.
     #[error(transparent)]
     Unsupported(#[from] UnsupportedCapabilities),
-    /// The config it leads to may not follow the one in force.
+    /// The transition from the current config is not allowed.
     #[error(transparent)]
     Transition(#[from] TransitionError),
-    /// The reference would accept it, and be harmed.
+    /// Fabric would accept the update, but it would harm the channel.
     #[error(transparent)]
     Refused(#[from] IntakeRefusal),
 }
 
-/// What is refused at intake although the reference accepts it. None of these may be asked of a committed block.
+/// The reason that intake rejects an update that Fabric accepts. These checks must never be applied to a committed
+/// block.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IntakeRefusal {
     /// Elements would be lost, so that any client could cause blocks that change nothing.
@@ -71,13 +72,13 @@ pub enum IntakeRefusal {
         list(elements)
     )]
     Lost {
-        /// At least one.
+        /// Never empty.
         elements: Vec<Key>,
     },
-    /// A field that this node would lose and others would keep, so that their configs differ.
+    /// This node would drop a field that other nodes keep, so their configs would differ.
     #[error("{field} is not known to this node, so it cannot compute the new config")]
     UnknownField {
-        /// In the update, or in the block of the config in force.
+        /// The field, in the update or in the current config block.
         field: UnknownField,
     },
     /// An Idemix signer whose proof is for another pseudonym.
@@ -89,64 +90,51 @@ pub enum IntakeRefusal {
     /// There would be no policy for block signatures.
     #[error("the new config has no policy {BLOCK_VALIDATION_PATH}, so no block could be verified any more")]
     NoBlockValidation,
-    /// The config block would stop programs in Go.
+    /// Go programs could not process the config block.
     #[error(
-        "peers and other orderers could not read the new config and would stop for good at its block: {0}"
+        "peers and other orderers could not read the new config and would halt permanently at its block: {0}"
     )]
     Unreadable(#[from] Unreadable),
 }
 
-/// Why a config block does not follow the config in force: a fork, or a bug.
+/// The reason that a config block does not follow from the current config. Indicates a fork or a bug.
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
     /// The block holds no config.
     #[error(transparent)]
     Block(#[from] ConfigBlockError),
-    /// It belongs to another channel.
+    /// The block belongs to a different channel.
     #[error("config block is for channel {found}, this is channel {expected}")]
-    Channel {
-        /// The channel it names.
-        found: ChannelId,
-        /// The channel it came to.
-        expected: ChannelId,
-    },
-    /// It is not the next config.
+    Channel { found: ChannelId, expected: ChannelId },
+    /// The config does not have the next sequence number.
     #[error("config has sequence {found}, expected {expected}")]
-    Sequence {
-        /// As it stands there.
-        found: ConfigSeq,
-        /// The one after the config in force.
-        expected: ConfigSeq,
-    },
+    Sequence { found: ConfigSeq, expected: ConfigSeq },
     #[error("config block has no last update")]
     NoUpdate,
-    /// Its update cannot be opened.
+    /// The last update cannot be decoded.
     #[error("last update: {0}")]
     Open(#[from] OpenError),
-    /// Its update is another kind of message.
+    /// The last update is not a config update message.
     #[error("last update has header type {found}, expected {}", HeaderType::ConfigUpdate as i32)]
-    NotUpdate {
-        /// Its header type.
-        found: i32,
-    },
-    /// Its update does not apply.
+    NotUpdate { found: i32 },
+    /// The last update does not apply.
     #[error("last update: {0}")]
     Update(#[from] UpdateError),
-    /// Its update leads to another config.
+    /// The last update produces a different config.
     #[error("config differs from what its last update gives in {}", list(elements))]
     Differs {
-        /// The elements that differ; none when the sets are alike and the trees are not.
+        /// The differing elements. Empty if the flattened trees are equal but the nested ones are not.
         elements: Vec<Key>,
     },
     #[error(transparent)]
     Bundle(#[from] BundleError),
-    /// It needs more than this program has.
+    /// The config requires unsupported capabilities.
     #[error(transparent)]
     Unsupported(#[from] UnsupportedCapabilities),
 }
 
-/// Computes the config that follows `current` by `data`, a serialized `common.ConfigUpdateEnvelope`, and checks
-/// it up to what the consenter says. Intake severity.
+/// Applies `data`, a serialized `common.ConfigUpdateEnvelope`, to `current`, and validates the result at intake
+/// severity. The consenter's checks are not included.
 pub fn propose_config_update(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
     let (update, outcome) = Update::read_and_apply(data, current)?;
     // First, since lost elements need no signatures, and a bundle is expensive.
@@ -189,8 +177,8 @@ fn refuse_harm(current: &Bundle, new: &Bundle) -> Result<(), IntakeRefusal> {
     }
 }
 
-/// Checks a config block that follows `current`, the config in force before it; gives the config in force after
-/// it. Commit severity: what the reference accepts is accepted.
+/// Validates a config block against the preceding config `current`, and returns the new config. Uses commit severity,
+/// which accepts everything that Fabric accepts.
 pub fn validate(current: &Bundle, block: &Block) -> Result<Bundle, CommitError> {
     let mut read = ConfigBlock::read(block)?;
     if read.channel_id != *current.channel_id() {

@@ -22,7 +22,7 @@ fn propose(current: &Bundle, update: &ConfigUpdate) -> Result<Proposal, ProposeE
     propose_config_update(current, signed(update, &[&orderer_admin()]))
 }
 
-/// What commit says to a block of the config that `update` gives, after `change` to that config.
+/// Applies `change` to the config that results from `update`, and validates a block with that config.
 fn commit(
     current: &Bundle,
     update: &ConfigUpdate,
@@ -35,7 +35,7 @@ fn commit(
     validate(current, &block).map_err(|error| error.to_string())
 }
 
-/// An update that writes the orderer group anew, with `change` to it. Unchanged members are in both sets.
+/// An update that rewrites the orderer group with `change` applied. Unchanged members are in both sets.
 fn with_orderer_group(current: &Bundle, change: impl FnOnce(&mut ConfigGroup)) -> ConfigUpdate {
     let mut update = untouched(current);
     let orderer = root(current).groups["Orderer"].clone();
@@ -49,7 +49,7 @@ fn with_orderer_group(current: &Bundle, change: impl FnOnce(&mut ConfigGroup)) -
 }
 
 #[test]
-fn what_is_proposed_commits() {
+fn accepted_proposal_commits() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
     let proposed = propose(&current, &update).unwrap().bundle;
@@ -60,7 +60,7 @@ fn what_is_proposed_commits() {
 }
 
 #[test]
-fn a_config_that_is_not_what_its_update_gives_is_no_commit() {
+fn config_that_contradicts_its_update_fails_commit() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
     let error = commit(&current, &update, |config| config.sequence = 2).unwrap_err();
@@ -79,7 +79,7 @@ fn a_config_that_is_not_what_its_update_gives_is_no_commit() {
 }
 
 #[test]
-fn a_config_block_of_another_channel_or_without_update_is_no_commit() {
+fn wrong_channel_or_missing_update_fails_commit() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
     let data = signed(&update, &[&orderer_admin()]);
@@ -102,7 +102,7 @@ fn a_config_block_of_another_channel_or_without_update_is_no_commit() {
 }
 
 #[test]
-fn what_would_be_lost_is_refused_at_intake_and_stands_in_a_block() {
+fn lost_element_fails_intake_but_commits() {
     let current = channel("raft-three");
     let mut update = untouched(&current);
     let policy = ConfigPolicy {
@@ -121,7 +121,7 @@ fn what_would_be_lost_is_refused_at_intake_and_stands_in_a_block() {
 }
 
 #[test]
-fn a_policy_with_an_unknown_rule_is_refused_at_intake_and_stands_in_a_block() {
+fn unknown_policy_rule_fails_intake_but_commits() {
     let current = channel("raft-three");
     let update = with_orderer_group(&current, |orderer| {
         let rule = ImplicitMetaPolicy {
@@ -146,7 +146,7 @@ fn a_policy_with_an_unknown_rule_is_refused_at_intake_and_stands_in_a_block() {
 }
 
 #[test]
-fn block_validation_may_not_go_by_intake_and_may_be_gone_in_a_block() {
+fn removing_block_validation_fails_intake_but_commits() {
     let current = channel("raft-three");
     let update = with_orderer_group(&current, |orderer| {
         orderer.policies.remove("BlockValidation");
@@ -179,7 +179,7 @@ fn with_odd_root(current: &Bundle) -> ConfigUpdate {
 }
 
 #[test]
-fn a_certificate_that_peers_cannot_read_is_refused_at_intake_unless_it_is_in_force() {
+fn only_new_unreadable_certificates_fail_intake() {
     let current = channel("raft-three");
     let update = with_odd_root(&current);
     let told = propose(&current, &update).unwrap_err().to_string();
@@ -191,7 +191,7 @@ fn a_certificate_that_peers_cannot_read_is_refused_at_intake_unless_it_is_in_for
 }
 
 #[test]
-fn capabilities_of_the_future_are_refused_at_both_ends() {
+fn unsupported_capabilities_fail_intake_and_commit() {
     let current = channel("raft-three");
     let mut update = with_value(&current, "Capabilities", &BatchSize::default());
     let value = written_orderer(&mut update)
@@ -205,10 +205,10 @@ fn capabilities_of_the_future_are_refused_at_both_ends() {
 }
 
 #[test]
-fn what_this_node_does_not_know_is_refused_at_intake() {
+fn unknown_field_fails_intake() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
-    // The write set once more, with nothing but field 99, a number: decoders join the two.
+    // Append a second write set that has only the integer field 99. Decoders merge the two.
     let strange = [&update.encode_to_vec()[..], &[0x1a, 3, 0x98, 0x06, 1]].concat();
     let data = crate::testing::signed_bytes(&strange, &[&orderer_admin()]);
     let error = propose_config_update(&current, data.clone()).unwrap_err();

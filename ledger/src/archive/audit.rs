@@ -17,16 +17,16 @@ use crate::{Inspection, kept};
 const MARKER_TEXT: &[u8] =
     b"An Ordain node recognises its archive by this object. Copy it with the archive.\n";
 
-/// What is known of the archive of a chain, as of the last listing and the reads and writes since.
+/// The known state of a chain's archive, from the last listing and later reads and writes.
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) is_listed: bool,
-    /// By their first blocks.
+    /// Keyed by first block.
     pub(super) spans: BTreeMap<BlockNumber, Span>,
     /// The spans that could not be read, by their first blocks.
     pub(super) faults: BTreeMap<BlockNumber, Fault>,
     pub(super) record: Record,
-    /// Why this may not be the ledger's archive.
+    /// The reason that this may not be the ledger's archive.
     mismatch: Option<AuditError>,
 }
 
@@ -76,12 +76,12 @@ impl PrunedChain<'_> {
 }
 
 impl ChannelArchive {
-    /// Finds out what the archive has of the chain of `reader`. Writes nothing.
+    /// Determines which parts of the chain of `reader` the archive has. Writes nothing.
     pub fn list(&self, reader: &BlockReader) -> Result<(), ArchiveError> {
         self.list_open(reader, false)
     }
 
-    /// The same for the pruned blocks of a ledger that is not open.
+    /// Like [`list`](Self::list), for the pruned blocks of a ledger that is not open.
     pub fn list_inspected(&self, inspection: &Inspection) -> Result<(), ArchiveError> {
         let first = inspection.first();
         let before = first
@@ -98,8 +98,9 @@ impl ChannelArchive {
         self.compare(&chain, false)
     }
 
-    /// Lists the archive, and fails unless it is the ledger's. A ledger that has none yet adopts it: the archive gets a marker
-    /// named by `random`, and the ledger a record of it. Gaps are no error here, so that new segments are archived in spite of them.
+    /// Lists the archive, and fails unless it belongs to the ledger. A ledger without an archive adopts it: a marker
+    /// named by `random` is written to the archive, and a record to the ledger. Gaps are not an error here, so that new
+    /// segments are still archived.
     ///
     /// Returns the pruned blocks that this call assumes were never archived, because the ledger had no record.
     pub fn attach(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
@@ -127,7 +128,8 @@ impl ChannelArchive {
         Ok(assumed)
     }
 
-    /// Makes the archive the ledger's as it is now, and gives up the pruned blocks that it lacks. Returns those blocks.
+    /// Binds the ledger to the archive in its current state, and gives up the pruned blocks that it lacks. Returns
+    /// those blocks.
     pub fn accept(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
         let missing = self.preview_acceptance(reader)?;
         let mut record = self.state().record_with_faults();
@@ -154,7 +156,7 @@ impl ChannelArchive {
         }
     }
 
-    /// Fails if the archive is known to be another one, or to lack blocks before `first`. Performs no I/O.
+    /// Fails if the archive is known to be the wrong one, or to lack blocks before `first`. Performs no I/O.
     pub fn audit(&self, first: BlockNumber) -> Result<(), AuditError> {
         let missing = self.missing(first);
         let state = self.state();
@@ -230,7 +232,7 @@ impl ChannelArchive {
         let archived = chain.on_disk.iter().filter_map(|span| listing.find(span));
         spans.extend(archived.map(|span| (span.segment.first, span)));
         if loaded == Ok(None) && !spans.is_empty() {
-            // Without a record, a late join cannot be told from the loss of the oldest objects.
+            // Without a record, a late join is indistinguishable from the loss of the oldest objects.
             record.add_gap(0..listing.oldest.unwrap_or_default().min(first).0);
         }
         let mismatch = self.identify(&listing, &mut record, first, !spans.is_empty());
@@ -254,7 +256,7 @@ impl ChannelArchive {
         Ok(())
     }
 
-    /// Checks that the archive is that of `record`, and updates its location there.
+    /// Checks that the archive matches `record`, and updates the recorded location.
     fn identify(
         &self,
         listing: &Listing,
@@ -343,7 +345,7 @@ impl ChannelArchive {
     }
 }
 
-/// Whether `span` is within `gap`, and no known hash says whether it belongs to the chain.
+/// Whether `span` is within `gap`, and no known hash determines whether it belongs to the chain.
 fn is_unknown(record: &Record, gap: &Range<u64>, span: &Span) -> bool {
     let Segment { first, end } = span.segment;
     gap.start <= first.0 && end.0 < gap.end && record.short_hash_before(end).is_none()

@@ -1,4 +1,4 @@
-//! The parts of an archive that were read lately.
+//! A cache of recently read archive parts.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,7 +7,7 @@ use protos::{BlockNumber, ChannelId, SealedBlock};
 
 use super::manifest::Span;
 
-/// Eight parts, so eight readers at different places fetch each part once.
+/// Fits eight parts, so eight readers at different positions fetch each part only once.
 const BYTES_MAX: usize = 40 << 20;
 
 #[derive(Debug)]
@@ -18,7 +18,7 @@ struct CachedPart {
     bytes: usize,
 }
 
-/// The latest at the back.
+/// The most recently used part is at the back.
 #[derive(Debug, Default)]
 pub(super) struct PartCache(Mutex<VecDeque<CachedPart>>);
 

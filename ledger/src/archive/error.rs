@@ -9,7 +9,7 @@ use protos::BlockNumber;
 
 use crate::reader::ReadError;
 
-/// How many ranges a message names.
+/// Maximum number of ranges named in a message.
 const RANGES_SHOWN_MAX: usize = 5;
 
 #[derive(Debug, thiserror::Error)]
@@ -48,14 +48,14 @@ impl ArchiveError {
     }
 }
 
-/// What is wrong with an object.
+/// The way in which an object is corrupt.
 #[derive(Debug, thiserror::Error)]
 pub enum Corruption {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error("it has the unknown version {0}")]
     Version(u32),
-    #[error("it describes other blocks than its name")]
+    #[error("its block range does not match its name")]
     OtherBlocks,
     #[error("the part at byte {0} does not match its checksum")]
     Checksum(u64),
@@ -65,7 +65,7 @@ pub enum Corruption {
     NoObject,
 }
 
-/// Why nothing may be pruned until the archive is repaired, or an operator accepts it.
+/// An error that blocks pruning until the archive is repaired or an operator accepts it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuditError {
     #[error(

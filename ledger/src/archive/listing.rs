@@ -6,7 +6,7 @@ use protos::BlockNumber;
 
 use super::manifest::{ShortHash, Span, parse_object_name};
 
-/// A place in a chain: a block number, and the hash of the block before it.
+/// A position in a chain: a block number and the hash of the previous block.
 pub(super) type Boundary = (BlockNumber, ShortHash);
 
 /// The names in the folder of a channel, which several chains may share.

@@ -1,4 +1,4 @@
-//! What an archive has of one segment: an object with its blocks, and a manifest that says where they are in it.
+//! The archive format of a segment: an object with its blocks, and a manifest with their offsets.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ const VERSION: u32 = 1;
 const SUFFIX: &str = ".json";
 const OBJECT_SUFFIX: &str = ".blocks";
 
-/// The beginning of a header hash: enough to tell chains apart.
+/// A prefix of a header hash, long enough to distinguish chains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ShortHash(u64);
 
@@ -29,11 +29,11 @@ impl ShortHash {
     }
 }
 
-/// A segment of one chain. It is the name of its manifest, so that a listing is enough to follow a chain.
+/// A segment of one chain. The manifest's name encodes the span, so a listing is enough to follow a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span {
     pub(super) segment: Segment,
-    /// Of the block before the first one; zero before block 0.
+    /// Hash of the block before the first one. Zero before block 0.
     pub(super) previous: ShortHash,
     pub(super) last: ShortHash,
     /// Objects are never overwritten, so the replacement of a lost or corrupt one has the next revision.
@@ -117,7 +117,7 @@ pub(super) struct Manifest {
     pub(super) parts: Vec<Part>,
 }
 
-/// Whole blocks in a row, which are read and checked together.
+/// Consecutive whole blocks that are read and verified together.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) first: u64,
@@ -189,7 +189,8 @@ fn sha256(bytes: &[u8]) -> String {
     hex::encode(data_hash([bytes]))
 }
 
-/// Makes the object of a segment, in memory: a store takes an object whole if it must not replace one.
+/// Builds the object for a segment in memory, because a store needs the whole object for a write that must not
+/// overwrite.
 pub(super) struct ObjectBuilder {
     part_bytes: usize,
     bytes: Vec<u8>,
@@ -210,7 +211,7 @@ impl ObjectBuilder {
         }
     }
 
-    /// None if it is no block.
+    /// Returns `None` if the block cannot be decoded.
     pub(super) fn push(&mut self, block: &SealedBlock) -> Option<()> {
         let offset = self.bytes.len();
         if self.starts.is_empty() {

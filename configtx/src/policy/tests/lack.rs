@@ -1,15 +1,15 @@
-//! What is said to whoever does not satisfy a policy.
+//! Tests of the error messages for unsatisfied policies.
 
 use super::*;
 
-/// What the channel's policy `name` says to these signers.
+/// Returns the error message of the policy `name` for these signers.
 fn told(world: &World, root: &ConfigGroup, name: &str, signed: &[&Signed]) -> String {
     let tree = world.tree(root).unwrap();
     tree.evaluate(name, &views(signed)).unwrap_err().to_string()
 }
 
 #[test]
-fn a_refusal_names_whose_identity_has_none_of_which_roles() {
+fn error_names_identity_and_required_roles() {
     let (world, mut root) = (World::new(), channel());
     let both = signature(n_out_of(1, vec![signed_by(1), signed_by(2)]));
     root.policies.insert("Both".to_owned(), both);
@@ -23,7 +23,7 @@ fn a_refusal_names_whose_identity_has_none_of_which_roles() {
 }
 
 #[test]
-fn a_refusal_says_why_an_identity_or_a_signature_does_not_count() {
+fn error_explains_rejected_identity_or_signature() {
     let (world, root) = (World::new(), channel());
     let client = world.signed_by("client");
     let changed = Signed {
@@ -46,7 +46,7 @@ fn a_refusal_says_why_an_identity_or_a_signature_does_not_count() {
 }
 
 #[test]
-fn where_more_signatures_are_needed_it_says_so() {
+fn error_reports_too_few_signatures() {
     let (world, mut root) = (World::new(), channel());
     let two = signature(n_out_of(2, vec![signed_by(1), signed_by(1)]));
     root.policies.insert("Two".to_owned(), two);
@@ -58,7 +58,7 @@ fn where_more_signatures_are_needed_it_says_so() {
 }
 
 #[test]
-fn a_policy_of_many_principals_is_told_in_a_line() {
+fn error_abbreviates_long_principal_list() {
     let (world, mut root) = (World::new(), channel());
     let unit = |number: usize| MspPrincipal {
         principal_classification: Classification::OrganizationUnit as i32,

@@ -203,7 +203,7 @@ fn policies_are_found_by_absolute_and_relative_names() {
 }
 
 #[test]
-fn organisations_that_the_channel_lacks_are_found_in_the_policies_that_name_them() {
+fn unknown_msp_ids_are_reported_with_their_policies() {
     let world = World::new();
     let mut root = channel();
     assert!(world.tree(&root).unwrap().unknown_msp_ids().is_empty());
@@ -216,7 +216,7 @@ fn organisations_that_the_channel_lacks_are_found_in_the_policies_that_name_them
 }
 
 #[test]
-fn an_unknown_policy_says_no() {
+fn unknown_policy_is_never_satisfied() {
     let world = World::new();
     let tree = world.tree(&channel()).unwrap();
     let unknown = PolicyError::Unknown {
@@ -265,7 +265,7 @@ fn a_sub_group_without_the_policy_never_holds() {
 }
 
 #[test]
-fn an_unknown_rule_number_holds_exactly_when_no_sub_policy_does_and_is_reported() {
+fn unknown_rule_is_reported_and_negates_sub_policies() {
     let world = World::new();
     let mut root = channel();
     root.policies.insert("Odd".to_owned(), meta(7, "Writers"));
@@ -358,7 +358,7 @@ fn two_encodings_of_one_certificate_are_one_signer() {
     let world = World::new();
     let key = p256();
     let der = world.root.issue(&Spec::leaf("user"), &key);
-    // An element behind the signature, which readers skip, under a length two bytes longer.
+    // Append an element after the signature, which parsers skip, and increase the length by two bytes.
     let content = [&der[4..], &[5, 0]].concat();
     let twin = crate::identity::testing::sequence(&content);
     let sign = |der: &[u8]| Signed {
@@ -371,7 +371,7 @@ fn two_encodings_of_one_certificate_are_one_signer() {
     assert_eq!(world.accepted(&[&one, &other]).len(), 1);
 }
 
-/// Evaluation as it is defined: every rule works on its own copy of the flags.
+/// Reference model of evaluation: every rule works on its own copy of the flags.
 fn model(rule: &WireRule, fits: &dyn Fn(i32, usize) -> bool, used: &mut Vec<bool>) -> bool {
     match rule.r#type.as_ref().unwrap() {
         Type::SignedBy(index) => {
@@ -417,7 +417,7 @@ proptest! {
     }
 
     #[test]
-    fn any_policy_bytes_compile_or_are_refused(
+    fn arbitrary_policy_bytes_never_panic(
         r#type in -1..5_i32,
         value in proptest::collection::vec(any::<u8>(), 0..100),
     ) {

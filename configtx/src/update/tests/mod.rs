@@ -29,7 +29,7 @@ fn refused(current: &Bundle, update: &ConfigUpdate) -> String {
 }
 
 #[test]
-fn a_changed_value_is_the_only_difference() {
+fn update_changes_only_the_written_value() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
     let outcome = apply(&current, signed(&update, &[&orderer_admin()])).unwrap();
@@ -62,7 +62,7 @@ fn a_refusal_names_policies_and_the_signers_that_count() {
 }
 
 #[test]
-fn an_update_against_another_config_says_which_version_it_is() {
+fn stale_update_error_reports_versions() {
     let current = channel("raft-three");
     let mut update = with_value(&current, "BatchSize", &batch_size());
     update
@@ -75,7 +75,7 @@ fn an_update_against_another_config_says_which_version_it_is() {
         .version = 5;
     assert_eq!(
         refused(&current, &update),
-        "read set has group /Channel/Orderer at version 5, the config in force has it at version 0; compute the \
+        "read set has group /Channel/Orderer at version 5, the current config has it at version 0; compute the \
          update from the newest config"
     );
     let mut update = with_value(&current, "BatchSize", &batch_size());
@@ -86,7 +86,7 @@ fn an_update_against_another_config_says_which_version_it_is() {
         .version = 2;
     assert_eq!(
         refused(&current, &update),
-        "value /Channel/Orderer/BatchSize is written at version 2, expected 1: the config in force has it at version \
+        "value /Channel/Orderer/BatchSize is written at version 2, expected 1: the current config has it at version \
          0"
     );
     let mut update = untouched(&current);
@@ -113,7 +113,7 @@ fn an_update_for_another_channel_or_without_effect_is_refused() {
 }
 
 #[test]
-fn mod_policies_are_texts_that_need_not_name_a_policy() {
+fn mod_policy_need_not_name_existing_policy() {
     let current = channel("raft-three");
     let with_mod_policy = |text: &str| {
         let mut update = with_value(&current, "BatchSize", &batch_size());
@@ -137,7 +137,7 @@ fn mod_policies_are_texts_that_need_not_name_a_policy() {
     }
 }
 
-/// A config whose batch size nobody may change: its policy does not exist.
+/// The batch size cannot be changed, because its mod policy does not exist.
 #[test]
 fn an_element_whose_policy_is_missing_cannot_be_changed() {
     let mut config = channel("raft-three").config().clone();
@@ -194,7 +194,7 @@ fn a_rewritten_group_has_the_members_it_lists() {
 }
 
 #[test]
-fn a_new_element_below_an_unchanged_group_needs_nobody_and_is_lost() {
+fn unlisted_new_element_needs_no_signature_and_is_lost() {
     let current = channel("raft-three");
     let mut update = untouched(&current);
     let policy = ConfigPolicy {
@@ -211,7 +211,7 @@ fn a_new_element_below_an_unchanged_group_needs_nobody_and_is_lost() {
 }
 
 #[test]
-fn empty_mod_policies_are_filled_in_where_capabilities_are_known() {
+fn empty_mod_policies_are_filled_with_orderer_capabilities() {
     let base = channel("raft-three");
     let mut config = base.config().clone();
     let root = config.channel_group.as_mut().unwrap();
@@ -235,7 +235,7 @@ fn empty_mod_policies_are_filled_in_where_capabilities_are_known() {
 }
 
 #[test]
-fn one_unreadable_signature_header_spoils_the_update() {
+fn unreadable_signature_header_invalidates_update() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
     let data = signed(&update, &[&orderer_admin(), &orderer_admin()]);

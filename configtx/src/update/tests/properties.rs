@@ -108,7 +108,7 @@ fn accepted_updates() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Whatever is accepted does what its explanation says, and commits.
+/// Checks that an accepted update matches its explanation, and commits.
 fn check_effect(current: &Bundle, data: &Bytes) -> Result<(), TestCaseError> {
     let Ok(proposal) = validator::propose_config_update(current, data.clone()) else {
         return Ok(());
@@ -155,7 +155,7 @@ proptest! {
         prop_assert_eq!(result.config.sequence, 8);
         let root = result.config.channel_group.unwrap();
         prop_assert_eq!(without_versions(&root), without_versions(&updated));
-        // Versions stay where nothing changed, and rise by one where something did.
+        // Versions of unchanged elements stay the same, and those of changed elements increase by one.
         for (key, after) in Tree::flatten(&root).unwrap().iter() {
             match before.get(key) {
                 None => prop_assert_eq!(after.version, 0, "{}", key),
@@ -206,7 +206,7 @@ proptest! {
 }
 
 #[test]
-fn what_the_properties_begin_with_is_accepted() {
+fn seed_updates_are_accepted() {
     let current = channel("raft-three");
     for update in accepted_updates() {
         let proposed = validator::propose_config_update(&current, sign_by_all(&update));

@@ -30,7 +30,7 @@ async fn stale_update_is_rejected_with_reason() {
     let (status, info) = refusal(send().await);
     assert_eq!(status, Status::BadRequest as i32);
     let expected = "error applying config update to existing channel 'changing': value \
-                    /Channel/Orderer/BatchSize is written at version 1, expected 2: the config in force has it at \
+                    /Channel/Orderer/BatchSize is written at version 1, expected 2: the current config has it at \
                     version 1";
     assert_eq!(info, expected);
 }
