@@ -3,7 +3,7 @@
 //! | where | holds |
 //! |---|---|
 //! | [`fixture`] | real processes to test against: binaries, folders, ports, identities, channels |
-//! | [`sim`], [`bft_sim`] | whole clusters of raft and of BFT, simulated from a seed |
+//! | [`sim`] | whole Raft and BFT clusters, simulated from a seed |
 //! | [`invariants`] | what must hold in them |
 //! | [`oracle`] | what clients were told, against what the blocks contain |
 //!
@@ -30,7 +30,6 @@
 // A module with parts is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
-pub mod bft_sim;
 pub mod fixture;
 pub mod invariants;
 pub mod oracle;

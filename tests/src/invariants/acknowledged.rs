@@ -19,7 +19,7 @@ use protos::wire::common::{Block, HeaderType};
 use protos::{BlockNumber, Envelope};
 
 use super::Violation;
-use crate::sim::timeline::Run;
+use crate::sim::kernel::Run;
 
 /// Records all submissions and their outcomes.
 #[derive(Debug, Default)]

@@ -43,7 +43,7 @@ mod tests {
     use protos::block::next;
 
     use super::*;
-    use crate::sim::material::Material;
+    use crate::sim::kernel::Material;
 
     #[test]
     fn unlinked_block_breaks_the_chain() {

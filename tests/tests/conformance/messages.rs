@@ -19,8 +19,8 @@ use protos::wire::raftpb::{self, MessageType};
 use protos::{BlockNumber, ConsenterId};
 use serde::Deserialize;
 use serde_json::Value;
-use tests::sim::config::{Checks, Configs, consenters, in_force};
-use tests::sim::material::Material;
+use tests::sim::kernel::Material;
+use tests::sim::raft::config::{Checks, Configs, consenters, core_config};
 
 use crate::findings::Findings;
 use crate::vectors::{Base64, Folder, parse};
@@ -164,7 +164,7 @@ impl Member {
                 self.note(&block);
                 let rules = self.configs.after(self.checks.rules(), &block)?;
                 let config = config_of(&rules, &self.shown)?;
-                self.checks.comes_into_force(rules);
+                self.checks.set_rules(rules);
                 Some(Event::ConfigApplied { number, config })
             }
             Action::CheckIfNew => Some(Event::ChannelHasBlocks { is_known: false }),
@@ -225,7 +225,7 @@ impl Member {
 }
 
 fn config_of(rules: &Rules, shown: &Bytes) -> Result<ConfigInForce, String> {
-    in_force(rules, shown)?.ok_or_else(|| "the channel is not one of raft".to_owned())
+    core_config(rules, shown)?.ok_or_else(|| "the channel is not one of raft".to_owned())
 }
 
 fn tip(block: &Block, voters: Vec<u64>, raft_index: u64) -> Result<Tip, String> {

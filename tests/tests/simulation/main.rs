@@ -1,78 +1,69 @@
-//! Runs simulated clusters, one a seed: of raft, and of BFT with traitors among the members.
+//! Runs simulated Raft and BFT clusters, one per seed.
 //!
-//! | call | what runs |
+//! | command | what runs |
 //! |---|---|
-//! | `cargo suite simulation` | a few hundred seeds of each kind, then the checks of the simulation itself |
-//! | `cargo suite simulation bft` | those of BFT alone; the same with `raft` |
-//! | `ORDAIN_SEEDS=a..b ...` | the seeds from a up to, and not including, b |
-//! | `ORDAIN_SEED=n ... raft::seed` | one seed, with a line for everything that happens |
+//! | `cargo suite simulation` | 300 seeds of each protocol, and the checks of the simulation itself |
+//! | `cargo suite simulation bft` | only BFT; likewise `raft` |
+//! | `ORDAIN_SEEDS=a..b ...` | the seeds from a to b, excluding b |
+//! | `ORDAIN_SEED=n ... raft::seed` | one seed, with its trace |
 //!
-//! Each seed and each check is a test. Seeds run side by side, one a core; each gives the same run whatever runs beside
-//! it. One that fails tells what was wrong and the command that repeats it.
+//! Each seed is a test. Seeds run in parallel and do not affect each other. A failure prints the violation and the command
+//! that reproduces it.
 //!
-//! The checks of the simulation: a seed run twice gives one hash of all events, and bugs put back on purpose are caught.
-//! Those that only a change of the core can make are patches in `faults`, which `just faults` tries.
+//! Two kinds of tests check the simulation itself: a seed must produce the same trace hash twice, and planted bugs must be
+//! caught. Bugs inside a core are patches in `tests/faults`, which `just faults` applies.
 //!
-//! Read a trace from its end: the broken property names a node, a block or a ticket. A line has the simulated time in seconds,
-//! the node, and `<-` for an event of its core or `->` for an action. Messages of raft show as
-//! `App 2->3 term 4 after 3/17 entries 1 commit 16`, where 3/17 is term and index of the entry before; those of BFT as
-//! `Commit 2/17 a4f0c1`, where 2/17 is view and sequence, and the rest begins the proposal's digest. Filter by node
-//! (`grep " n3 "`), then by `Persist`, `LeaderChanged`, `ViewStarted`, `takes part as`, `crashes`. The faults of the seed stand
-//! above the first line. Fix a bug in the core, with a test there; the seed means something else after the next change of the
-//! simulation.
+//! A trace starts with the seed's options. Read it from the end: the violation names a node, block or ticket. Each line has
+//! the simulated time in seconds, the node, and `<-` for an event or `->` for an action. In the Raft message
+//! `App 2->3 term 4 after 3/17 entries 1 commit 16`, 3/17 is the term and index of the preceding entry. In the BFT message
+//! `Commit 2/17 a4f0c1`, 2/17 is the view and sequence, followed by the start of the proposal's digest. Filter by node
+//! (`grep " n3 "`), then by `Persist`, `LeaderChanged`, `ViewStarted`, `becomes consenter` or `crashes`. Add the regression
+//! test to the core, because a change of the simulation can change the meaning of a seed.
 
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use clusters::{Kind, Plant};
 use libtest_mimic::{Arguments, Failed, Trial};
+use tests::sim::{Bft, Bug, Protocol, Raft, run};
 
-mod clusters;
-
-/// A planted bug must be caught by one of the first so many seeds.
-const PLANTED_SEEDS: u64 = 300;
-/// Seeds that are run twice.
-const TWICE: [u64; 4] = [3, 14, 159, 265];
+/// The seeds that run by default. One of them must catch each planted bug.
+const DEFAULT_SEEDS: Range<u64> = 0..300;
+const DETERMINISM_SEEDS: [u64; 4] = [3, 14, 159, 265];
 
 fn main() -> ExitCode {
     let arguments = Arguments::from_args();
-    let asked = match Asked::from_env() {
-        Ok(asked) => asked,
+    let selection = match Selection::from_env() {
+        Ok(selection) => selection,
         Err(reason) => {
             println!("FAIL {reason}");
             return ExitCode::FAILURE;
         }
     };
-    let tests = Kind::ALL.into_iter().flat_map(|kind| match &asked {
-        Asked::One(number) => vec![seed(kind, *number, true, &Totals::of(kind))],
-        Asked::Some(numbers) => seeds(kind, numbers.clone()),
-        Asked::Nothing => checks(kind).chain(seeds(kind, kind.seeds())).collect(),
-    });
-    let tests = tests.collect();
-    // A panic of a core is a violation, told with its seed; the default hook would tell it without.
+    let mut tests = selection.tests::<Raft>();
+    tests.extend(selection.tests::<Bft>());
+    // A panic is reported as a violation with its seed. The default hook would print it without the seed.
     std::panic::set_hook(Box::new(|_| {}));
     libtest_mimic::run(&arguments, tests).exit_code()
 }
 
-/// What the environment asks for.
-enum Asked {
-    Nothing,
-    One(u64),
-    Some(Range<u64>),
+enum Selection {
+    Default,
+    Traced(u64),
+    Seeds(Range<u64>),
 }
 
-impl Asked {
+impl Selection {
     fn from_env() -> Result<Self, String> {
         if let Ok(seed) = std::env::var("ORDAIN_SEED") {
             let seed = seed
                 .parse()
                 .map_err(|error| format!("ORDAIN_SEED={seed}: {error}"))?;
-            return Ok(Self::One(seed));
+            return Ok(Self::Traced(seed));
         }
         let Ok(seeds) = std::env::var("ORDAIN_SEEDS") else {
-            return Ok(Self::Nothing);
+            return Ok(Self::Default);
         };
         let bounds = seeds
             .split_once("..")
@@ -82,95 +73,89 @@ impl Asked {
         if from >= to {
             return Err(format!("ORDAIN_SEEDS={seeds}: the range is empty"));
         }
-        Ok(Self::Some(from..to))
+        Ok(Self::Seeds(from..to))
     }
-}
 
-/// What all seeds of a kind did, told when the last of them is done.
-struct Totals {
-    kind: Kind,
-    events: AtomicU64,
-    blocks: AtomicUsize,
-}
-
-impl Totals {
-    fn of(kind: Kind) -> Arc<Self> {
-        Arc::new(Self {
-            kind,
+    fn tests<P: Protocol>(&self) -> Vec<Trial> {
+        let totals = Arc::new(Totals {
+            protocol: P::NAME,
             events: AtomicU64::new(0),
             blocks: AtomicUsize::new(0),
-        })
+        });
+        let test = |seed| seed_test::<P>(seed, matches!(self, Self::Traced(_)), Arc::clone(&totals));
+        match self {
+            Self::Default => self_checks::<P>().chain(DEFAULT_SEEDS.map(test)).collect(),
+            Self::Traced(seed) => vec![test(*seed)],
+            Self::Seeds(seeds) => seeds.clone().map(test).collect(),
+        }
     }
+}
+
+/// The sums over all seeds of a protocol, printed when the last seed is done.
+struct Totals {
+    protocol: &'static str,
+    events: AtomicU64,
+    blocks: AtomicUsize,
 }
 
 impl Drop for Totals {
     fn drop(&mut self) {
         let (events, blocks) = (self.events.get_mut(), self.blocks.get_mut());
         if *events > 0 {
-            let name = self.kind.name();
-            eprintln!("all seeds of {name}: {events} events, {blocks} blocks");
+            eprintln!("all seeds of {}: {events} events, {blocks} blocks", self.protocol);
         }
     }
 }
 
-fn seeds(kind: Kind, numbers: Range<u64>) -> Vec<Trial> {
-    let totals = Totals::of(kind);
-    numbers.map(|number| seed(kind, number, false, &totals)).collect()
-}
-
-fn seed(kind: Kind, number: u64, is_traced: bool, totals: &Arc<Totals>) -> Trial {
-    let totals = Arc::clone(totals);
-    let name = kind.name();
-    Trial::test(format!("{name}::seed::{number}"), move || {
-        let outcome = kind.run(number, is_traced);
-        totals.events.fetch_add(outcome.events, Ordering::Relaxed);
-        totals.blocks.fetch_add(outcome.blocks, Ordering::Relaxed);
-        if is_traced {
-            println!("{}, hash {:016x}", outcome.summary, outcome.hash);
+fn seed_test<P: Protocol>(seed: u64, verbose: bool, totals: Arc<Totals>) -> Trial {
+    Trial::test(format!("{}::seed::{seed}", P::NAME), move || {
+        let report = run::<P>(seed, None, verbose);
+        totals.events.fetch_add(report.events, Ordering::Relaxed);
+        totals.blocks.fetch_add(report.blocks, Ordering::Relaxed);
+        if verbose {
+            println!(
+                "{:?}, {} ms, hash {:016x}",
+                report.counts,
+                report.time.0 / 1000,
+                report.hash
+            );
         }
-        let repeat = format!("ORDAIN_SEED={number} cargo suite simulation {name}::seed");
-        let failed = |violation| format!("{violation}\n  repeat: {repeat}").into();
-        outcome
-            .violation
-            .map_or(Ok(()), |violation| Err(failed(violation)))
+        let command = format!("ORDAIN_SEED={seed} cargo suite simulation {}::seed", P::NAME);
+        report.violation.map_or(Ok(()), |violation| {
+            Err(format!("{violation}\n  repeat: {command}").into())
+        })
     })
 }
 
-/// The checks of the simulation itself.
-fn checks(kind: Kind) -> impl Iterator<Item = Trial> {
-    let name = kind.name();
-    let planted = kind.planted().into_iter().map(move |(bug, plant)| {
-        Trial::test(format!("{name}: planted bug is caught: {bug}"), move || {
-            is_caught(kind, plant)
-        })
+fn self_checks<P: Protocol>() -> impl Iterator<Item = Trial> {
+    let planted = P::BUGS.iter().map(|&bug| {
+        let name = format!("{}: planted bug is caught: {bug:?}", P::NAME);
+        Trial::test(name, move || check_caught::<P>(bug))
     });
-    let twice = TWICE.into_iter().map(move |number| {
-        Trial::test(
-            format!("{name}: seed {number} run twice gives one hash"),
-            move || is_one_run(kind, number),
-        )
+    let deterministic = DETERMINISM_SEEDS.map(|seed| {
+        let name = format!("{}: seed {seed} is deterministic", P::NAME);
+        Trial::test(name, move || check_deterministic::<P>(seed))
     });
-    planted.chain(twice)
+    planted.chain(deterministic)
 }
 
-/// By a seed that finds nothing wrong without it.
-fn is_caught(kind: Kind, plant: Plant) -> Result<(), Failed> {
-    let caught = (0..PLANTED_SEEDS).find_map(|seed| {
-        let violation = plant.violation(seed)?;
-        kind.run(seed, false)
-            .violation
-            .is_none()
-            .then_some((seed, violation))
-    });
-    let (seed, violation) = caught.ok_or_else(|| format!("not by {PLANTED_SEEDS} seeds"))?;
-    println!("seed {seed}: {violation}");
+/// Some seed must fail with the bug and pass without it.
+fn check_caught<P: Protocol>(bug: Bug) -> Result<(), Failed> {
+    for seed in DEFAULT_SEEDS {
+        if let Some(violation) = run::<P>(seed, Some(bug), false).violation
+            && run::<P>(seed, None, false).violation.is_none()
+        {
+            println!("seed {seed}: {violation}");
+            return Ok(());
+        }
+    }
+    Err(format!("no seed in {DEFAULT_SEEDS:?} catches it").into())
+}
+
+fn check_deterministic<P: Protocol>(seed: u64) -> Result<(), Failed> {
+    let [first, second] = [(); 2].map(|()| run::<P>(seed, None, false).hash);
+    if first != second {
+        return Err(format!("the trace hashes are {first:016x} and {second:016x}").into());
+    }
     Ok(())
-}
-
-fn is_one_run(kind: Kind, seed: u64) -> Result<(), Failed> {
-    let [first, second] = [(); 2].map(|()| kind.run(seed, false).hash);
-    let is_one = first == second;
-    is_one
-        .then_some(())
-        .ok_or_else(|| format!("{first:016x} and {second:016x}").into())
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::bft::request::RequestId;
 
 use crate::invariants::Violation;
-use crate::sim::timeline::Run;
+use crate::sim::kernel::Run;
 
 /// The requests in the blocks that each run of a node has received.
 #[derive(Debug, Default)]

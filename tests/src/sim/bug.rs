@@ -1,0 +1,36 @@
+//! Planted bugs, which show that the simulation detects what it is meant to detect.
+
+/// A bug in the code around a core. Bugs inside a core are patches in `tests/faults`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    /// Log writes are reported as durable before they are synced.
+    PersistedBeforeSync,
+    /// Envelopes that are pending at shutdown are not saved for the next run.
+    PendingNotSaved,
+    /// Raft: votes are not written to the log.
+    VoteNotPersisted,
+    /// Raft: a node that is restored from an old copy of its disk keeps voting.
+    RestoredDiskVotes,
+    /// Raft: a node never learns that the newest config has removed it.
+    RemovalNotReported,
+    /// Raft: saved envelopes are forwarded to the same leader again as if they were new.
+    SavedForwardedAgain,
+    /// Raft: all runs of a node share one incarnation, so leaders mistake new envelopes for duplicates.
+    ConstantIncarnation,
+    /// BFT: accepted proposals are not written to the log.
+    ProposalsNotPersisted,
+    /// BFT: commits are not written to the log.
+    CommitsNotPersisted,
+    /// BFT: view changes are not written to the log.
+    ViewChangesNotPersisted,
+    /// BFT: a node that has lost its log votes immediately.
+    LostLogVotes,
+    /// BFT: the entries of a proposal are not validated.
+    UncheckedEntries,
+    /// BFT: only the entries of a proposal are validated.
+    UncheckedProposals,
+    /// BFT: signatures of members are not verified.
+    UncheckedSignatures,
+    /// BFT: Byzantine nodes can impersonate other members.
+    UncheckedSenders,
+}

@@ -1,0 +1,170 @@
+//! The fault schedule.
+
+use super::{LinkEvent, Micros, Protocol, Run, SimResult, World};
+
+#[derive(Clone, Copy, Debug)]
+pub enum Fault<F> {
+    /// A node loses its memory and its unsynced writes.
+    Crash,
+    /// All nodes crash simultaneously.
+    PowerLoss,
+    Partition,
+    /// A process stalls.
+    Pause,
+    /// A process shuts down gracefully and restarts.
+    Halt,
+    SlowDisk,
+    Protocol(F),
+}
+
+impl<P: Protocol> World<P> {
+    pub(super) fn schedule_faults(&mut self) {
+        for (fault, mean) in self.options.faults.clone() {
+            if let Some(mean) = mean {
+                let delay = Micros::millis(500) + self.rng.around(mean);
+                self.repeat(delay, mean, move |world| world.inject(fault));
+            }
+        }
+    }
+
+    fn inject(&mut self, fault: Fault<P::Fault>) -> SimResult {
+        let targets = match fault {
+            Fault::Partition => {
+                self.partition();
+                return Ok(());
+            }
+            Fault::PowerLoss => self.running(),
+            _ => P::fault_targets(self, fault),
+        };
+        for run in targets {
+            match fault {
+                Fault::Crash => self.crash_soon(run.node),
+                Fault::PowerLoss => self.crash(run.node),
+                Fault::Pause => self.pause(run.node),
+                Fault::Halt => self.halt(run)?,
+                Fault::SlowDisk => self.slow_down_disk(run.node),
+                Fault::Protocol(fault) => P::inject(self, run, fault)?,
+                Fault::Partition => unreachable!("a partition has no target"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Half of the crashes interrupt one of the next disk writes.
+    fn crash_soon(&mut self, node: usize) {
+        if self.rng.chance(500) {
+            self.crash(node);
+        } else {
+            self.nodes[node].disk.stop_after(self.rng.between(0, 6));
+        }
+    }
+
+    fn pause(&mut self, node: usize) {
+        self.nodes[node].paused_until = self.now + self.rng.millis(50, 3_000);
+        self.log(node, || "is paused");
+    }
+
+    fn slow_down_disk(&mut self, node: usize) {
+        self.nodes[node].sync = (Micros::millis(20), self.rng.millis(100, 1_000));
+        let duration = self.rng.millis(500, 4_000);
+        self.schedule(duration, move |world| {
+            // Healing has made the disk faster than it originally was.
+            if world.in_fault_phase {
+                world.nodes[node].sync = world.options.sync;
+            }
+            Ok(())
+        });
+    }
+
+    /// Kills the node's process, if it has one.
+    pub fn crash(&mut self, node: usize) {
+        if let Some(run) = self.run_of(node) {
+            self.nodes[node].process = None;
+            self.log(node, || "crashes");
+            self.power_cycle(run);
+        }
+    }
+
+    /// Discards the unsynced writes of a node whose process is gone, and schedules its restart.
+    pub fn power_cycle(&mut self, run: Run) {
+        self.invariants.acknowledged.run_ended(run);
+        self.nodes[run.node].paused_until = Micros(0);
+        self.nodes[run.node].disk.crash();
+        P::on_crash(self, run.node);
+        let longest = self.rng.pick(&[60, 60, 900, 900, 6_000]);
+        let delay = self.rng.millis(5, longest);
+        self.schedule_start(run.node, delay);
+    }
+
+    /// Crashes a node and prevents its restart.
+    pub fn hold_down(&mut self, node: usize) {
+        self.nodes[node].is_held_down = true;
+        self.crash(node);
+    }
+
+    /// Restarts a node that was held down.
+    pub fn release(&mut self, node: usize) {
+        self.nodes[node].is_held_down = false;
+        self.schedule_start(node, Micros::millis(1));
+    }
+
+    /// Records that a node has lost its log, so that its earlier writes are no longer known.
+    pub fn record_wipe(&mut self, node: usize, cause: impl std::fmt::Debug) {
+        self.log(node, || format!("loses data: {cause:?}"));
+        self.wiped = Some(node);
+        self.invariants.durable.wiped(node);
+    }
+
+    /// Handles an I/O error, which only an injected crash may cause.
+    pub fn disk_failed(&mut self, run: Run) -> SimResult {
+        if !self.nodes[run.node].disk.has_stopped() {
+            return Err(format!(
+                "the disk of node {} failed without an injected fault",
+                run.node
+            ));
+        }
+        self.log(run.node, || "crashes during a write");
+        self.crash(run.node);
+        Ok(())
+    }
+
+    /// Decides whether a node that has just sent a vote fails now.
+    pub fn fails_after_vote(&mut self) -> bool {
+        self.in_fault_phase && self.rng.chance(self.options.crash_after_vote)
+    }
+
+    fn partition(&mut self) {
+        let side: Vec<_> = (0..P::NODES).map(|_| self.rng.chance(400)).collect();
+        let is_one_way = self.rng.chance(300);
+        let (partition, links) = self
+            .network
+            .cut(|from, to| side[from] != side[to] && (!is_one_way || side[from]));
+        self.report_links(links, LinkEvent::Cut);
+        let duration = self.rng.millis(100, 6_000);
+        self.schedule(duration, move |world| {
+            let links = world.network.restore(partition);
+            world.report_links(links, LinkEvent::Restored);
+            Ok(())
+        });
+    }
+
+    fn report_links(&mut self, links: Vec<(usize, usize)>, event: LinkEvent) {
+        for (from, to) in links {
+            self.log(from, || format!("link to n{to}: {event:?}"));
+            P::on_link(self, from, to, event);
+        }
+    }
+
+    /// Ends the fault phase. Byzantine nodes stay Byzantine.
+    pub(super) fn heal(&mut self) {
+        self.log(0, || "all faults end");
+        self.in_fault_phase = false;
+        self.network.heal();
+        for node in 0..P::NODES {
+            self.nodes[node].disk.heal();
+            self.nodes[node].sync = (Micros(100), Micros::millis(5));
+            self.nodes[node].paused_until = Micros(0);
+            P::on_heal(self, node);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The simulation kernel, generic over a [`Protocol`].
+//!
+//! ```text
+//! seed ──> Options ──> World ── next task ──> step(event) ──> actions ──> disks, network, timers ──┐
+//!                        ▲                                                                         │
+//!                        └────────────── new tasks, observations for the invariants ◀──────────────┘
+//! ```
+//!
+//! | file | contents |
+//! |---|---|
+//! | `protocol` | the trait that connects a consensus core to the kernel |
+//! | `runner` | the phases of one seed: faults, healing, final checks |
+//! | `world`, `node` | the cluster's state and the event loop |
+//! | `rng`, `clock`, `options` | random numbers, simulated time, the parameters that a seed draws |
+//! | `driver` | steps a core, writes its log, and sends its messages |
+//! | `network`, `log`, `atomic_file` | links and disks |
+//! | `faults`, `workload` | the fault schedule and the clients |
+//! | [`material`] | keys, certificates and envelopes that all seeds share |
+//! | [`trace`] | the hash of a simulation, and its readable lines |
+
+mod atomic_file;
+mod clock;
+mod driver;
+mod faults;
+mod log;
+pub mod material;
+mod network;
+mod node;
+mod options;
+mod protocol;
+mod rng;
+mod runner;
+pub mod trace;
+mod workload;
+mod world;
+
+use protos::BlockNumber;
+use protos::wire::common::Block;
+
+pub use clock::Micros;
+pub use driver::has_pending;
+pub use faults::Fault;
+pub use log::SimLog;
+pub use material::Material;
+pub use network::{LinkEvent, LinkQuality, Stream};
+pub use node::{Member, Node, Process, Run};
+pub use options::Options;
+pub use protocol::{Input, Protocol};
+pub use rng::Rng;
+pub use runner::{Report, run};
+pub use workload::RESERVED_ENVELOPES;
+pub use world::{Invariants, World};
+
+use crate::invariants::Violation;
+
+/// The first violation ends a simulation.
+pub type SimResult<T = ()> = Result<T, Violation>;
+
+/// Reports an error that no injected fault explains.
+pub fn violation(error: impl std::fmt::Display) -> Violation {
+    error.to_string()
+}
+
+pub fn block_number(block: &Block) -> BlockNumber {
+    BlockNumber(block.header.as_ref().map_or(0, |header| header.number))
+}

@@ -1,0 +1,199 @@
+//! Links that delay, drop, duplicate and partition messages.
+//!
+//! Messages of one kind arrive in order on each link, except for duplicates, which arrive late. A submit stream
+//! that breaks loses all its messages in flight.
+
+use consensus::MessageKind;
+
+use super::{Micros, Rng};
+
+#[derive(Debug)]
+pub struct Network {
+    nodes: usize,
+    links: Vec<Link>,
+    quality: LinkQuality,
+    partitions: u64,
+}
+
+/// Rates are per mille.
+#[derive(Clone, Copy, Debug)]
+pub struct LinkQuality {
+    /// Minimum and maximum latency.
+    pub delay: (Micros, Micros),
+    pub loss: u64,
+    pub duplicates: u64,
+    /// Rate of submit messages that break their stream.
+    pub breaks: u64,
+}
+
+impl LinkQuality {
+    const GOOD: Self = Self {
+        delay: (Micros(200), Micros::millis(5)),
+        loss: 0,
+        duplicates: 0,
+        breaks: 0,
+    };
+}
+
+/// One direction of the connection between two nodes.
+#[derive(Clone, Debug, Default)]
+struct Link {
+    /// The partition that has cut the link.
+    cut_by: Option<u64>,
+    /// The number of the current submit stream.
+    stream: u64,
+    is_open: bool,
+    /// The arrival time of the last message of each kind.
+    last_arrival: [Micros; 3],
+}
+
+/// A submit stream. Its number increases whenever it breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stream {
+    pub from: usize,
+    pub to: usize,
+    number: u64,
+}
+
+/// A change or failure of a link, to which the protocol's transport reacts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkEvent {
+    /// A partition begins.
+    Cut,
+    /// A partition ends.
+    Restored,
+    /// A message was dropped and its submit stream broke.
+    StreamBroken,
+    /// A message was dropped because there is no connection.
+    NotConnected,
+}
+
+pub(super) enum Delivery {
+    /// The arrival times of the message and its duplicate, if any.
+    At(Vec<Micros>),
+    /// The message is dropped silently.
+    Lost,
+    Failed(LinkEvent),
+}
+
+impl Network {
+    /// Connects all nodes. No submit stream is open yet.
+    pub(super) fn new(nodes: usize, quality: LinkQuality) -> Self {
+        Self {
+            nodes,
+            links: vec![Link::default(); nodes * nodes],
+            quality,
+            partitions: 0,
+        }
+    }
+
+    /// Ends all partitions, losses and long delays.
+    pub(super) fn heal(&mut self) {
+        self.quality = LinkQuality::GOOD;
+        self.links.iter_mut().for_each(|link| link.cut_by = None);
+    }
+
+    pub(super) fn send(
+        &mut self,
+        (from, to): (usize, usize),
+        kind: MessageKind,
+        now: Micros,
+        rng: &mut Rng,
+    ) -> Delivery {
+        let LinkQuality {
+            delay: (low, high),
+            loss,
+            duplicates,
+            breaks,
+        } = self.quality;
+        let link = self.link(from, to);
+        if link.cut_by.is_some() || (kind == MessageKind::Submit && !link.is_open) {
+            return Delivery::Failed(LinkEvent::NotConnected);
+        }
+        if kind == MessageKind::Submit && rng.chance(breaks) {
+            return Delivery::Failed(LinkEvent::StreamBroken);
+        }
+        if rng.chance(loss) {
+            return Delivery::Lost;
+        }
+        let last = &mut link.last_arrival[kind as usize];
+        *last = (*last).max(now + rng.duration((low, high)));
+        let mut arrivals = vec![*last];
+        if rng.chance(duplicates) {
+            arrivals.push(*last + rng.duration((low, Micros(high.0 * 20))));
+        }
+        Delivery::At(arrivals)
+    }
+
+    /// Whether a message in flight on `stream` still arrives.
+    pub(super) fn carries(&self, stream: Stream, kind: MessageKind) -> bool {
+        let link = &self.links[stream.from * self.nodes + stream.to];
+        link.cut_by.is_none() && (kind != MessageKind::Submit || link.stream == stream.number)
+    }
+
+    /// Returns the current submit stream.
+    pub fn stream(&self, from: usize, to: usize) -> Stream {
+        let number = self.links[from * self.nodes + to].stream;
+        Stream { from, to, number }
+    }
+
+    /// Breaks the current submit stream. Returns its successor, which is not open yet.
+    pub fn break_stream(&mut self, from: usize, to: usize) -> Stream {
+        let link = self.link(from, to);
+        link.stream += 1;
+        link.is_open = false;
+        self.stream(from, to)
+    }
+
+    /// Opens a stream, unless it is outdated, already open or cut. Returns whether it did.
+    pub fn open(&mut self, stream: Stream) -> bool {
+        let link = self.link(stream.from, stream.to);
+        let opens = link.stream == stream.number && !link.is_open && link.cut_by.is_none();
+        link.is_open |= opens;
+        opens
+    }
+
+    /// Whether both directions work.
+    pub fn connects(&self, one: usize, other: usize) -> bool {
+        let is_intact = |from: usize, to: usize| self.links[from * self.nodes + to].cut_by.is_none();
+        is_intact(one, other) && is_intact(other, one)
+    }
+
+    /// Cuts the intact links that `cuts` selects. Returns the new partition and these links.
+    pub(super) fn cut(&mut self, mut cuts: impl FnMut(usize, usize) -> bool) -> (u64, Vec<(usize, usize)>) {
+        self.partitions += 1;
+        let partition = self.partitions;
+        let mut cut = Vec::new();
+        for (from, to) in self.pairs() {
+            let link = self.link(from, to);
+            if link.cut_by.is_none() && cuts(from, to) {
+                link.cut_by = Some(partition);
+                cut.push((from, to));
+            }
+        }
+        (partition, cut)
+    }
+
+    /// Ends a partition. Returns the restored links.
+    pub(super) fn restore(&mut self, partition: u64) -> Vec<(usize, usize)> {
+        let is_cut =
+            |(from, to): &(usize, usize)| self.links[from * self.nodes + to].cut_by == Some(partition);
+        let restored: Vec<_> = self.pairs().filter(is_cut).collect();
+        for (from, to) in &restored {
+            self.link(*from, *to).cut_by = None;
+        }
+        restored
+    }
+
+    fn link(&mut self, from: usize, to: usize) -> &mut Link {
+        &mut self.links[from * self.nodes + to]
+    }
+
+    /// Returns all links as `(from, to)`.
+    pub fn pairs(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
+        let nodes = self.nodes;
+        (0..nodes)
+            .flat_map(move |from| (0..nodes).map(move |to| (from, to)))
+            .filter(|(from, to)| from != to)
+    }
+}

@@ -1,0 +1,105 @@
+//! A simulated node, in three layers by lifetime: machine, process and channel member.
+
+use consensus::Peer;
+use consensus::ticket::TimerToken;
+use consensus::wal::LogWrite;
+use ledger::disk::SimDisk;
+use protos::ConsenterId;
+
+use super::{Micros, Options, Protocol, Rng, SimLog};
+
+/// One run of a node's process, from start to exit or crash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Run {
+    pub node: usize,
+    pub number: u64,
+}
+
+/// A machine, which outlives its processes.
+pub struct Node<P: Protocol> {
+    pub disk: SimDisk,
+    /// How often the disk was restored from a copy.
+    pub disk_generation: u64,
+    /// How often a process was started.
+    pub runs: u64,
+    /// The tick interval, including this node's clock drift.
+    pub tick: Micros,
+    /// Minimum and maximum latency of a disk sync.
+    pub(super) sync: (Micros, Micros),
+    pub(super) paused_until: Micros,
+    pub is_byzantine: bool,
+    /// Prevents restarts.
+    pub(super) is_held_down: bool,
+    /// `None` while the node is down.
+    pub process: Option<Process<P>>,
+    pub state: P::Node,
+}
+
+impl<P: Protocol> Node<P> {
+    /// Creates all nodes of a cluster, with empty disks.
+    pub fn all(rng: &mut Rng, options: &Options<P::Fault>, state: impl Fn() -> P::Node) -> Vec<Self> {
+        let (tick, drift) = (P::TICK.0, options.clock_drift);
+        let node = |_| Self {
+            disk: SimDisk::new(rng.next_u64()),
+            disk_generation: 0,
+            runs: 0,
+            tick: Micros(tick / 1000 * (1000 + rng.between(0, drift)) - tick * drift / 2000),
+            sync: options.sync,
+            paused_until: Micros(0),
+            is_byzantine: false,
+            is_held_down: false,
+            process: None,
+            state: state(),
+        };
+        (0..P::NODES).map(node).collect()
+    }
+}
+
+/// The memory of a process.
+pub struct Process<P: Protocol> {
+    pub run: Run,
+    pub(super) last_ticket: u64,
+    /// `None` while the node is not a consenter.
+    pub member: Option<Member<P>>,
+    pub state: P::Process,
+}
+
+impl<P: Protocol> Process<P> {
+    pub fn new(run: Run, state: P::Process) -> Self {
+        Self {
+            run,
+            last_ticket: 0,
+            member: None,
+            state,
+        }
+    }
+}
+
+/// A core and the state of its driver.
+pub struct Member<P: Protocol> {
+    pub id: ConsenterId,
+    pub core: P::Core,
+    pub peers: Vec<Peer>,
+    pub batch_timer: Option<TimerToken>,
+    pub(super) log: SimLog,
+    /// Numbered log writes that are not appended yet.
+    pub(super) queued: Vec<(u64, LogWrite)>,
+    /// Numbered log writes that are appended but not synced.
+    pub(super) unsynced: Vec<(u64, LogWrite)>,
+    pub state: P::Member,
+}
+
+impl<P: Protocol> Member<P> {
+    pub fn new(id: ConsenterId, core: P::Core, log: SimLog) -> Self {
+        Self {
+            id,
+            core,
+            peers: Vec::new(),
+            batch_timer: None,
+            log,
+            queued: Vec::new(),
+            unsynced: Vec::new(),
+            state: P::Member::default(),
+        }
+    }
+}

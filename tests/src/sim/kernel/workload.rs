@@ -1,0 +1,100 @@
+//! Clients that submit envelopes.
+
+use std::ops::Range;
+
+use consensus::ticket::TicketId;
+use consensus::{Submission, SubmissionKind};
+use protos::Envelope;
+
+use super::material::ENVELOPES;
+use super::{Material, Micros, Process, Protocol, Run, SimResult, World, violation};
+use crate::invariants::acknowledged::identity;
+
+/// Envelopes that the fault phase does not use, so that they are fresh afterwards.
+pub const RESERVED_ENVELOPES: Range<usize> = ENVELOPES - 20..ENVELOPES;
+
+impl<P: Protocol> World<P> {
+    pub(super) fn schedule_workload(&mut self) {
+        self.repeat(Micros::millis(300), self.options.burst_interval, Self::burst);
+        if let Some(mean) = self.options.updates {
+            self.repeat(Micros::secs(2), mean, P::update_config);
+        }
+    }
+
+    /// Submits a few envelopes to one node or to all.
+    fn burst(&mut self) -> SimResult {
+        let node = self.rng.index(P::NODES);
+        let is_broadcast = self.options.broadcasts.is_some_and(|rate| self.rng.chance(rate));
+        for _ in 0..self.rng.between(1, self.options.burst_max) {
+            // Only a Byzantine leader can order an envelope whose recipient is down.
+            if !P::BYZANTINE && self.run_of(node).is_none() {
+                break;
+            }
+            let index = self.next_envelope();
+            if is_broadcast {
+                self.broadcast_envelope(index)?;
+            } else {
+                self.submit_envelope(node, index)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the index of an unused envelope, or occasionally of a used one.
+    fn next_envelope(&mut self) -> usize {
+        let used = self.envelopes;
+        if used == RESERVED_ENVELOPES.start || (used > 0 && self.rng.chance(self.options.repeats)) {
+            return self.rng.index(used);
+        }
+        if P::BYZANTINE {
+            self.invariants
+                .acknowledged
+                .sent(Material::get().envelopes[used].clone());
+        }
+        self.envelopes += 1;
+        used
+    }
+
+    pub fn broadcast_envelope(&mut self, index: usize) -> SimResult {
+        (0..P::NODES).try_for_each(|node| self.submit_envelope(node, index).map(drop))
+    }
+
+    /// Submits an envelope of the [`Material`] through a node's front end. Returns whether it was accepted.
+    pub fn submit_envelope(&mut self, node: usize, index: usize) -> SimResult<bool> {
+        let bytes = &Material::get().envelopes[index];
+        let config_seq = self.state_of(node).and_then(|state| P::admit(state, bytes));
+        let (Some(run), Some(config_seq)) = (self.run_of(node), config_seq) else {
+            return Ok(false);
+        };
+        let submission = Submission {
+            envelope: Envelope::from_received(bytes.clone()).map_err(violation)?,
+            kind: SubmissionKind::Normal,
+            config_seq,
+        };
+        self.submit(run, submission)
+    }
+
+    /// Passes a validated submission to the core. Returns whether the core accepted it and is still running.
+    pub fn submit(&mut self, run: Run, submission: Submission) -> SimResult<bool> {
+        let Some(Process {
+            member: Some(member),
+            last_ticket,
+            ..
+        }) = self.process(run)
+        else {
+            return Ok(false);
+        };
+        let (kind, identity) = (submission.kind, identity(submission.envelope.entry()));
+        let ticket = TicketId(*last_ticket + 1);
+        let Some(event) = P::submit(&member.core, ticket, submission)? else {
+            return Ok(false);
+        };
+        *last_ticket = ticket.0;
+        self.invariants.acknowledged.sent(identity.clone());
+        if !self.nodes[run.node].is_byzantine {
+            self.invariants.acknowledged.accepted(run, ticket, kind, identity);
+        }
+        self.step(run, event)?;
+        Ok(self.member(run).is_some())
+    }
+}

@@ -1,0 +1,225 @@
+//! Raft under the simulation kernel.
+//!
+//! The core, block cutter, ledger, config validation, block signing and block verification are production code. The
+//! driver of `consensus` and the catch-up of `orderer` are simulated.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `options`, [`config`] | the parameters that a seed draws; the channel config |
+//! | `node`, `lifecycle` | a node's state; starting, joining and leaving |
+//! | `driver`, `block_writer`, `transport` | executing the core's actions |
+//! | `queries`, `catch_up` | requests between nodes outside Raft |
+//! | `faults` | data loss, and the conditions under which a channel survives it |
+//! | `operator` | config updates and multi-step operations |
+//! | `scenarios` | liveness scenarios and final checks after healing |
+//! | `format` | trace lines |
+
+mod block_writer;
+mod catch_up;
+pub mod config;
+mod driver;
+mod faults;
+mod format;
+mod lifecycle;
+mod node;
+mod operator;
+mod options;
+mod queries;
+mod scenarios;
+mod transport;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use consensus::raft::core::{Action, Event, Intake, RaftCore};
+use consensus::ticket::TicketId;
+use consensus::wal::LogWrite;
+use consensus::{ClusterMessage, Submission};
+use protos::wire::common::Block;
+use protos::wire::etcdraft::Consenter;
+use protos::{ConfigSeq, ConsenterId, Height};
+
+use super::Bug;
+use super::kernel::material::IDENTITIES;
+use super::kernel::{
+    Fault, Invariants, LinkEvent, Material, Micros, Node, Protocol, Rng, Run, SimResult, World,
+};
+use crate::invariants::acknowledged::Acknowledged;
+use crate::invariants::durable_first::DurableFirst;
+use crate::invariants::no_fork::NoFork;
+use crate::invariants::one_leader::OneLeader;
+use crate::invariants::same_voters::SameVoters;
+use crate::invariants::votes::Votes;
+use config::Configs;
+use faults::DataLoss;
+use node::{MemberState, NodeState, ProcessState};
+use operator::Change;
+use options::RaftOptions;
+
+const NODES: usize = IDENTITIES;
+const TICK_MILLIS: u64 = 100;
+
+pub struct Raft {
+    options: RaftOptions,
+    configs: Configs,
+    genesis: Block,
+    /// Nodes that have lost the log of this id. An operator must remove them and add them again.
+    lost_logs: BTreeMap<usize, ConsenterId>,
+    /// Requested config changes, each with the consenters that it was computed from.
+    requested: Vec<(Vec<Consenter>, Change)>,
+    /// The node from which the channel was last removed, and its height at that time.
+    removed: Option<(usize, Height)>,
+    one_leader: OneLeader,
+    same_voters: SameVoters,
+    votes: Votes,
+}
+
+impl Protocol for Raft {
+    const NAME: &'static str = "raft";
+    const NODES: usize = NODES;
+    const TICK: Micros = Micros::millis(TICK_MILLIS);
+    const SETTLE_TIMEOUT: Micros = Micros::secs(90);
+    const BYZANTINE: bool = false;
+    const BUGS: &'static [Bug] = &[
+        Bug::PersistedBeforeSync,
+        Bug::VoteNotPersisted,
+        Bug::RestoredDiskVotes,
+        Bug::PendingNotSaved,
+        Bug::SavedForwardedAgain,
+        Bug::ConstantIncarnation,
+        Bug::RemovalNotReported,
+    ];
+
+    type Core = RaftCore;
+    type Event = Event;
+    type Action = Action;
+    type Fault = DataLoss;
+    type Node = NodeState;
+    type Process = ProcessState;
+    type Member = MemberState;
+
+    fn world(mut rng: Rng) -> World<Self> {
+        let (common, options) = options::draw(&mut rng);
+        let order = rng.permutation(NODES);
+        let nodes = Node::all(&mut rng, &common, NodeState::default);
+        let genesis = options.channel.genesis(&order[..common.members]);
+        let mut configs = Configs::default();
+        configs.first(&genesis).expect("a valid genesis block");
+        let invariants = Invariants {
+            no_fork: NoFork::default(),
+            durable: DurableFirst::new(NODES),
+            acknowledged: Acknowledged::default(),
+        };
+        let raft = Self {
+            options,
+            configs,
+            genesis,
+            lost_logs: BTreeMap::new(),
+            requested: Vec::new(),
+            removed: None,
+            one_leader: OneLeader::default(),
+            same_voters: SameVoters::default(),
+            votes: Votes::default(),
+        };
+        let mut world = World::new(rng, common, &order, nodes, invariants, raft);
+        if let Some(mean) = world.protocol.options.operations {
+            world.repeat(Micros::secs(1), mean, World::<Self>::begin_operation);
+        }
+        world
+    }
+
+    fn describe(world: &World<Self>) -> String {
+        format!("{:#?}", world.protocol.options)
+    }
+
+    fn format_event(event: &Event) -> String {
+        format::event(event)
+    }
+
+    fn format_action(action: &Action) -> String {
+        format::action(action)
+    }
+
+    fn start(world: &mut World<Self>, node: usize) -> SimResult {
+        world.start_process(node)
+    }
+
+    fn step(world: &mut World<Self>, run: Run, event: Event) -> SimResult<Vec<Action>> {
+        world.step_core(run, event)
+    }
+
+    fn execute(world: &mut World<Self>, run: Run, action: Action) -> SimResult {
+        world.execute(run, action)
+    }
+
+    fn receive(world: &mut World<Self>, run: Run, from: usize, message: ClusterMessage) -> SimResult {
+        match world.authenticate(run.node, from) {
+            Some(from) => world.step(run, Event::Received { from, message }),
+            None => Ok(()),
+        }
+    }
+
+    fn admit(process: &ProcessState, envelope: &Bytes) -> Option<ConfigSeq> {
+        let rules = process.checks.rules();
+        let opened = orderer::processor::open(envelope.clone()).ok()?;
+        rules.prepare(opened, Material::now()).ok()?;
+        Some(rules.bundle().sequence())
+    }
+
+    fn submit(core: &RaftCore, ticket: TicketId, submission: Submission) -> SimResult<Option<Event>> {
+        let accepts = core.accepts() && core.intake() == Intake::Open;
+        Ok(accepts.then_some(Event::Submitted { ticket, submission }))
+    }
+
+    fn update_config(world: &mut World<Self>) -> SimResult {
+        world.request_random_change()
+    }
+
+    fn fault_targets(world: &mut World<Self>, _: Fault<DataLoss>) -> Vec<Run> {
+        let running = world.running();
+        world.rng.try_pick(&running).into_iter().collect()
+    }
+
+    fn inject(world: &mut World<Self>, run: Run, fault: DataLoss) -> SimResult {
+        world.lose_data(run, fault)
+    }
+
+    fn on_crash(world: &mut World<Self>, node: usize) {
+        world.reconnect_all(node);
+    }
+
+    fn on_link(world: &mut World<Self>, from: usize, to: usize, event: LinkEvent) {
+        world.handle_link_event(from, to, event);
+    }
+
+    fn on_heal(world: &mut World<Self>, node: usize) {
+        world.nodes[node].state.joins_late = false;
+        world.nodes[node].state.is_previous_release = false;
+        world.schedule_start(node, Micros::millis(1));
+        world.reconnect_all(node);
+    }
+
+    fn on_tick(world: &mut World<Self>, run: Run) -> SimResult {
+        world.maybe_install_certificate(run.node)
+    }
+
+    fn on_log_synced(node: &mut NodeState, writes: &[LogWrite]) {
+        if let Some(identity) = writes.iter().rev().find_map(|write| write.identity.as_ref()) {
+            node.voter_id = (identity.votes_from == 0).then_some(identity.id);
+        }
+    }
+
+    fn unsettled(world: &World<Self>) -> Option<String> {
+        world.divergence()
+    }
+
+    fn repair(world: &mut World<Self>) -> SimResult {
+        world.replace_lost_member()
+    }
+
+    fn finish(world: &mut World<Self>) -> SimResult {
+        world.run_scenarios()?;
+        world.check_ledgers()?;
+        world.check_batch_limits()
+    }
+}
