@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use client::diagnostics::{Code, Finding, Severity};
 use ledger::Inspection;
 use ledger::archive::{Archive, ArchiveError};
 use ledger::disk::RealDisk;
 use protos::{BlockNumber, ChannelId};
 
 use super::places;
-use super::report::{Finding, Level};
+use super::report::{ok, problem, warning};
 use crate::config::{ArchiveLocation, Cloud, Environment};
 use crate::server::archive::{self, Bucket};
 
@@ -19,7 +20,7 @@ const KEY: &str = "FileLedger.Archive";
 pub(super) fn findings(location: &ArchiveLocation, data: &Path, environment: &Environment) -> Vec<Finding> {
     let opened = match archive::open(location, environment) {
         Ok(opened) => opened,
-        Err(error) => return vec![Finding::problem(format!("{KEY}: {error}"))],
+        Err(error) => return vec![problem(Code::ArchiveUnusable, format!("{KEY}: {error}"))],
     };
     let access = match location {
         ArchiveLocation::Folder(folder) => try_folder(folder),
@@ -29,12 +30,15 @@ pub(super) fn findings(location: &ArchiveLocation, data: &Path, environment: &En
         ArchiveLocation::Bucket { cloud, name, prefix } => {
             let bucket = Bucket::open(*cloud, name, prefix, environment).map_err(std::io::Error::other);
             match bucket.and_then(|bucket| bucket.probe()) {
-                Ok(()) => Finding::ok(format!("{KEY}: {location} responds, and accepts the credentials")),
-                Err(error) => Finding::warning(format!("{KEY}: nothing is archived or pruned: {error}")),
+                Ok(()) => ok(format!("{KEY}: {location} responds, and accepts the credentials")),
+                Err(error) => warning(
+                    Code::ArchiveUnusable,
+                    format!("{KEY}: nothing is archived or pruned: {error}"),
+                ),
             }
         }
     };
-    let channels = (access.level == Level::Ok).then(|| audit_channels(&opened, data));
+    let channels = (access.severity == Severity::Ok).then(|| audit_channels(&opened, data));
     [access]
         .into_iter()
         .chain(channels.into_iter().flatten())
@@ -44,11 +48,14 @@ pub(super) fn findings(location: &ArchiveLocation, data: &Path, environment: &En
 fn try_folder(folder: &Path) -> Finding {
     if !folder.exists() {
         let folder = folder.display();
-        return Finding::warning(format!(
-            "{KEY}: {folder} does not exist, so nothing is archived or pruned; make it, or mount its disk"
-        ));
+        return warning(
+            Code::ArchiveUnusable,
+            format!(
+                "{KEY}: {folder} does not exist, so nothing is archived or pruned; make it, or mount its disk"
+            ),
+        );
     }
-    let unusable = places::unusable(KEY, folder).map(|finding| Finding::warning(finding.text));
+    let unusable = places::unusable(KEY, folder).map(|finding| warning(Code::ArchiveUnusable, finding.what));
     unusable.unwrap_or_else(|| places::folder(KEY, folder))
 }
 
@@ -62,9 +69,9 @@ fn not_tried(location: &ArchiveLocation, cloud: Cloud, environment: &Environment
         && (archive::has_endpoint(cloud, environment) || environment.contains_key("AWS_PROFILE"))
     {
         let advice = "To use keys, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; AWS_PROFILE and ~/.aws are not read";
-        return Finding::warning(format!("{text}. {advice}"));
+        return warning(Code::ArchiveUnusable, format!("{text}. {advice}"));
     }
-    Finding::ok(text)
+    ok(text)
 }
 
 /// Whether the archive is the one that each pruned channel was pruned into, and lists all its objects. The other checks report a
@@ -78,12 +85,13 @@ fn audit_channels(archive: &Arc<Archive>, data: &Path) -> Vec<Finding> {
         let channel = ChannelId::parse(entry.file_name().to_str()?).ok()?;
         let inspection = Inspection::open(RealDisk::existing(&entry.path()).ok()?).ok()?;
         (inspection.first() > BlockNumber::GENESIS).then(|| match audit(archive, &channel, &inspection) {
-            Ok(()) => Finding::ok(format!(
+            Ok(()) => ok(format!(
                 "{KEY}: it has the objects of the pruned channel {channel}"
             )),
-            Err(error) => {
-                Finding::warning(format!("{KEY}: channel {channel} is not pruned further: {error}"))
-            }
+            Err(error) => warning(
+                Code::ArchiveUnusable,
+                format!("{KEY}: channel {channel} is not pruned further: {error}"),
+            ),
         })
     });
     audits.collect()

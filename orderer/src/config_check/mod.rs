@@ -22,10 +22,11 @@ pub mod trials;
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use client::diagnostics::Code;
 use settings::SettingsError;
 
 use crate::config::{Config, ConfigError, Environment, locate};
-use report::{Finding, Report};
+use report::{Report, problem, warning};
 
 const TEACHING: &str = "\
 Reads orderer.yaml and the ORDERER_* variables as a start would. Prints each setting in force and its origin: file and
@@ -79,20 +80,29 @@ pub fn run(Command::Check(arguments): &Command, environment: &Environment) -> Ex
 pub fn check(environment: &Environment) -> Report {
     let file = match locate(environment) {
         Ok(file) => file,
-        Err(error) => return Report::without_file(&error),
+        Err(error) => return Report::of_file(None, vec![problem(Code::InvalidSetting, error.to_string())]),
     };
     let config = match Config::read(&file, environment) {
         Ok(config) => config,
         Err(ConfigError::Settings(SettingsError::Invalid { problems, .. })) => {
             let problems = problems
                 .iter()
-                .map(|problem| Finding::problem(problem.located(&file)));
-            return Report::of_file(file.clone(), problems.collect());
+                .map(|fault| problem(Code::InvalidSetting, fault.located(&file)));
+            return Report::of_file(Some(file.clone()), problems.collect());
         }
-        Err(error) => return Report::of_file(file, vec![Finding::problem(error.to_string())]),
+        Err(error) => {
+            let code = match error {
+                ConfigError::Settings(SettingsError::Unreadable { .. }) => Code::FileUnreadable,
+                _ => Code::InvalidSetting,
+            };
+            return Report::of_file(Some(file), vec![problem(code, error.to_string())]);
+        }
     };
-    let warnings = config.warnings.iter().cloned().map(Finding::warning);
-    let mut findings: Vec<Finding> = warnings.collect();
+    let warnings = config
+        .warnings
+        .iter()
+        .map(|text| warning(Code::SuspiciousSetting, text));
+    let mut findings: Vec<_> = warnings.collect();
     findings.extend(trials::all(&config, environment));
     Report::of_config(&config, findings)
 }

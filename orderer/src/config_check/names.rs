@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use client::diagnostics::{Code, Finding};
 use sdk::tls::names::hosts;
 
-use super::report::Finding;
+use super::report::warning;
 use crate::config::Config;
 use crate::server::expiry::files::listeners;
 use crate::tls::files::certificates;
@@ -15,11 +16,14 @@ pub(super) fn certificates_without_names(config: &Config) -> Vec<Finding> {
         .into_iter()
         .filter(|(_, tls)| is_nameless(&tls.certificate));
     let warn = |(listener, file): (&str, &Path)| {
-        Finding::warning(format!(
-            "TLS of the {listener} listener: {} is valid for no host: it has no subjectAltName, and clients ignore \
+        warning(
+            Code::CertificateWithoutNames,
+            format!(
+                "TLS of the {listener} listener: {} is valid for no host: it has no subjectAltName, and clients ignore \
              the common name",
-            file.display()
-        ))
+                file.display()
+            ),
+        )
     };
     nameless
         .map(|(name, tls)| warn((name, &tls.certificate)))

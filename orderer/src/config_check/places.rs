@@ -6,9 +6,10 @@ use std::net::{TcpListener, ToSocketAddrs as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use client::diagnostics::{Code, Finding, Severity};
 use rustix::fs::{Access, access};
 
-use super::report::{Finding, Level};
+use super::report::{ok, problem, warning};
 use crate::config::{DiskGuard, Listen};
 use crate::server::disk_guard::free_bytes;
 
@@ -18,26 +19,32 @@ pub(super) fn unusable(key: &str, folder: &Path) -> Option<Finding> {
         return None;
     }
     let finding = self::folder(key, folder);
-    (finding.level == Level::Problem).then_some(finding)
+    (finding.severity == Severity::Problem).then_some(finding)
 }
 
 /// Whether this process can write to the `folder` of `key`, or create it.
 pub(super) fn folder(key: &str, folder: &Path) -> Finding {
     let shown = folder.display();
     let Some(there) = existing(folder) else {
-        return Finding::problem(format!("{key}: no parent folder of {shown} exists"));
+        return problem(
+            Code::FolderUnusable,
+            format!("{key}: no parent folder of {shown} exists"),
+        );
     };
     if !there.is_dir() {
-        return Finding::problem(format!("{key}: {} is not a folder", there.display()));
+        return problem(
+            Code::FolderUnusable,
+            format!("{key}: {} is not a folder", there.display()),
+        );
     }
     let writable = access(there, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK);
     match writable {
-        Err(error) => Finding::problem(format!(
-            "{key}: this user cannot write in {}: {error}",
-            there.display()
-        )),
-        Ok(()) if there == folder => Finding::ok(format!("{key}: {shown} is writable")),
-        Ok(()) => Finding::ok(format!("{key}: the node would create {shown}")),
+        Err(error) => problem(
+            Code::FolderUnusable,
+            format!("{key}: this user cannot write in {}: {error}", there.display()),
+        ),
+        Ok(()) if there == folder => ok(format!("{key}: {shown} is writable")),
+        Ok(()) => ok(format!("{key}: the node would create {shown}")),
     }
 }
 
@@ -58,7 +65,7 @@ fn device(folder: &Path) -> Option<u64> {
 fn room(key: &str, folder: &Path, guard: &DiskGuard) -> Option<Finding> {
     let free = free_bytes(existing(folder)?).ok()?;
     (free < guard.resume_free_bytes).then(|| {
-        Finding::warning(format!(
+        warning(Code::DiskLow, format!(
             "{key}: {} MB are free there; below {} MB the node accepts no envelopes (General.DiskGuard.MinFree)",
             free >> 20,
             guard.min_free_bytes >> 20
@@ -84,24 +91,32 @@ pub(super) fn address(listener: &str, listen: &Listen) -> Finding {
     let (host, port) = listen.target();
     let at = match (host, port).to_socket_addrs().map(|mut found| found.next()) {
         Ok(Some(at)) => at,
-        Ok(None) => return Finding::problem(format!("the {listener} listener: {host} has no address")),
+        Ok(None) => {
+            return problem(
+                Code::AddressUnresolved,
+                format!("the {listener} listener: {host} has no address"),
+            );
+        }
         Err(error) => {
-            return Finding::problem(format!(
-                "the {listener} listener: {host} cannot be resolved: {error}"
-            ));
+            return problem(
+                Code::AddressUnresolved,
+                format!("the {listener} listener: {host} cannot be resolved: {error}"),
+            );
         }
     };
     match TcpListener::bind(at) {
-        Ok(_) => Finding::ok(format!("the {listener} listener: {listen} is free")),
-        Err(error) if error.kind() == ErrorKind::AddrInUse => Finding::warning(format!(
-            "the {listener} listener: {listen} is in use, as it should be while the node runs"
-        )),
+        Ok(_) => ok(format!("the {listener} listener: {listen} is free")),
+        Err(error) if error.kind() == ErrorKind::AddrInUse => warning(
+            Code::PortInUse,
+            format!("the {listener} listener: {listen} is in use, as it should be while the node runs"),
+        ),
         // Without IPv6, all interfaces of IPv4, as at the start.
         Err(_) if listen.is_wildcard() && TcpListener::bind(("0.0.0.0", port)).is_ok() => {
-            Finding::ok(format!("the {listener} listener: {listen} is free"))
+            ok(format!("the {listener} listener: {listen} is free"))
         }
-        Err(error) => Finding::problem(format!(
-            "the {listener} listener: cannot listen on {listen}: {error}"
-        )),
+        Err(error) => problem(
+            Code::CannotListen,
+            format!("the {listener} listener: cannot listen on {listen}: {error}"),
+        ),
     }
 }

@@ -3,72 +3,41 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
+use client::diagnostics::{Code, Diagnosis, Finding, Severity};
 
-use crate::config::{Config, ConfigError, Effective, Origin};
+use crate::config::{Config, Effective, Origin};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Level {
-    Ok,
-    /// The node starts, but this should be checked.
-    Warning,
-    /// The node does not start.
-    Problem,
+/// The place of all findings. Their texts name key, file and line.
+const PLACE: &str = "settings";
+
+pub(super) fn ok(text: impl Into<String>) -> Finding {
+    Finding::ok(PLACE, text)
 }
 
-/// The result of one check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finding {
-    pub level: Level,
-    /// Names key, file and line, if there are any.
-    pub text: String,
+/// A fault that does not prevent a start.
+pub(super) fn warning(code: Code, text: impl Into<String>) -> Finding {
+    Finding::warning(code, PLACE, text)
+}
+
+/// A fault that prevents a start.
+pub(super) fn problem(code: Code, text: impl Into<String>) -> Finding {
+    Finding::problem(code, PLACE, text)
 }
 
 #[derive(Clone, Debug)]
 pub struct Report {
     file: Option<PathBuf>,
     settings: Vec<Effective>,
-    findings: Vec<Finding>,
-}
-
-impl Finding {
-    /// A finding without a fault.
-    pub fn ok(text: impl Into<String>) -> Self {
-        Self::new(Level::Ok, text)
-    }
-
-    /// A fault that does not keep the node from starting.
-    pub fn warning(text: impl Into<String>) -> Self {
-        Self::new(Level::Warning, text)
-    }
-
-    /// A fault that keeps the node from starting.
-    pub fn problem(text: impl Into<String>) -> Self {
-        Self::new(Level::Problem, text)
-    }
-
-    fn new(level: Level, text: impl Into<String>) -> Self {
-        let text = text.into();
-        Self { level, text }
-    }
+    diagnosis: Diagnosis,
 }
 
 impl Report {
-    pub(super) fn without_file(error: &ConfigError) -> Self {
+    /// The report for a missing or invalid file.
+    pub(super) fn of_file(file: Option<PathBuf>, findings: Vec<Finding>) -> Self {
         Self {
-            file: None,
+            file,
             settings: Vec::new(),
-            findings: vec![Finding::problem(error.to_string())],
-        }
-    }
-
-    /// The report for an invalid file.
-    pub(super) fn of_file(file: PathBuf, findings: Vec<Finding>) -> Self {
-        Self {
-            file: Some(file),
-            settings: Vec::new(),
-            findings,
+            diagnosis: Diagnosis { findings },
         }
     }
 
@@ -76,25 +45,18 @@ impl Report {
         Self {
             file: Some(config.file.clone()),
             settings: config.effective.clone(),
-            findings,
+            diagnosis: Diagnosis { findings },
         }
     }
 
     /// In the order of the checks.
     pub fn findings(&self) -> &[Finding] {
-        &self.findings
+        &self.diagnosis.findings
     }
 
     /// Whether no fault keeps the node from starting.
     pub fn would_start(&self) -> bool {
-        self.count(Level::Problem) == 0
-    }
-
-    fn count(&self, level: Level) -> usize {
-        self.findings
-            .iter()
-            .filter(|finding| finding.level == level)
-            .count()
+        self.diagnosis.count(Severity::Problem) == 0
     }
 
     /// For people: settings in columns, findings, result.
@@ -104,28 +66,17 @@ impl Report {
             let _ = writeln!(out, "settings of {}", file.display());
             self.write_settings(&mut out, file);
         }
-        for finding in &self.findings {
-            let word = match finding.level {
-                Level::Ok => "ok",
-                Level::Warning => "warning",
-                Level::Problem => "PROBLEM",
-            };
-            // A text may have several lines.
-            let text = finding.text.replace('\n', "\n         ");
-            let _ = writeln!(out, "{word:<8} {text}");
-        }
-        let (problems, warnings) = (self.count(Level::Problem), self.count(Level::Warning));
+        out += &self.diagnosis.brief();
         let outcome = if self.would_start() {
             "the node would start"
         } else {
             "the node would not start"
         };
-        let counts = [(problems, "problem"), (warnings, "warning")].into_iter();
-        let counts = counts.filter(|(count, _)| *count > 0).map(|(count, what)| {
-            let plural = if count == 1 { "" } else { "s" };
-            format!("{count} {what}{plural}")
-        });
-        let counts: Vec<_> = counts.collect();
+        let counts: Vec<_> = [Severity::Problem, Severity::Warning]
+            .into_iter()
+            .filter(|severity| self.diagnosis.count(*severity) > 0)
+            .map(|severity| self.diagnosis.counted(severity))
+            .collect();
         let colon = if counts.is_empty() { "" } else { ": " };
         let _ = writeln!(out, "\n{outcome}{colon}{}", counts.join(", "));
         out
@@ -150,7 +101,7 @@ impl Report {
         out.push('\n');
     }
 
-    /// For programs: `file`, `would_start`, `settings` (`key`, `value`, `origin` and its place), `findings` (`level`,
+    /// For programs: `file`, `would_start`, `settings` (`key`, `value`, `origin` and its place), `findings` (`code`, `level`,
     /// `text`).
     pub fn json(&self) -> String {
         let settings: Vec<_> = self
@@ -158,11 +109,14 @@ impl Report {
             .iter()
             .map(|setting| self.setting_json(setting))
             .collect();
+        let findings = self.findings().iter().map(|finding| {
+serde_json::json!({"code": finding.code, "level": finding.severity, "text": finding.what})
+});
         let object = serde_json::json!({
             "file": self.file,
             "would_start": self.would_start(),
             "settings": settings,
-            "findings": self.findings,
+            "findings": findings.collect::<Vec<_>>(),
         });
         format!("{object:#}\n")
     }

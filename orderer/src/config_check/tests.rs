@@ -4,7 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use super::report::Level;
+use client::diagnostics::Severity;
+
 use super::*;
 use crate::testing;
 
@@ -68,13 +69,16 @@ Admin: {{ListenAddress: 127.0.0.1:0}}
     )
 }
 
-fn texts(report: &Report, level: Level) -> Vec<&str> {
-    let of_level = report.findings().iter().filter(|finding| finding.level == level);
-    of_level.map(|finding| finding.text.as_str()).collect()
+fn texts(report: &Report, level: Severity) -> Vec<&str> {
+    let of_level = report
+        .findings()
+        .iter()
+        .filter(|finding| finding.severity == level);
+    of_level.map(|finding| finding.what.as_str()).collect()
 }
 
 #[track_caller]
-fn assert_told(report: &Report, level: Level, part: &str) {
+fn assert_told(report: &Report, level: Severity, part: &str) {
     assert!(
         texts(report, level).iter().any(|text| text.contains(part)),
         "no {level:?} with {part:?} in\n{}",
@@ -87,13 +91,13 @@ fn a_good_configuration_would_start_and_nothing_is_made() {
     let world = World::good("");
     let report = world.check();
     assert!(report.would_start(), "{}", report.text());
-    assert_told(&report, Level::Ok, "General.LocalMSPDir: ");
+    assert_told(&report, Severity::Ok, "General.LocalMSPDir: ");
     assert_told(
         &report,
-        Level::Ok,
+        Severity::Ok,
         "TLS of the general listener: certificate and key belong together",
     );
-    assert_told(&report, Level::Ok, ": the node would create ");
+    assert_told(&report, Severity::Ok, ": the node would create ");
     let entries = fs::read_dir(world.path()).expect("a folder").count();
     assert_eq!(entries, 1, "orderer.yaml alone");
 }
@@ -116,8 +120,8 @@ fn a_raft_log_or_a_data_folder_of_a_reference_orderer_is_told_in_the_words_of_th
         fs::write(&file, b"").expect("written");
         let report = world.check();
         assert!(!report.would_start());
-        assert_told(&report, Level::Problem, words);
-        assert_told(&report, Level::Problem, "orderer ledger import --fabric");
+        assert_told(&report, Severity::Problem, words);
+        assert_told(&report, Severity::Problem, "orderer ledger import --fabric");
     }
 }
 
@@ -197,7 +201,7 @@ fn without_a_file_the_places_and_quickstart_are_named() {
     let report = check(&Environment::from([("FABRIC_CFG_PATH".to_owned(), path.clone())]));
     assert!(!report.would_start());
     for part in [path.as_str(), "/etc/hyperledger/fabric", "orderer quickstart"] {
-        assert_told(&report, Level::Problem, part);
+        assert_told(&report, Severity::Problem, part);
     }
 }
 
@@ -207,7 +211,7 @@ fn everything_that_is_wrong_in_the_file_is_told_at_once_with_its_line() {
     let report = world.check();
     let file = world.path().join("orderer.yaml").display().to_string();
     for part in ["2: General.ListenPort: 'seven'", "3: unknown key General.Typo"] {
-        assert_told(&report, Level::Problem, &format!("{file}:{part}"));
+        assert_told(&report, Severity::Problem, &format!("{file}:{part}"));
     }
     assert!(
         report.text().contains("the node would not start: 2 problems"),
@@ -222,8 +226,8 @@ fn a_part_of_the_data_folder_that_cannot_be_used_is_found() {
     fs::create_dir(world.path().join("data")).expect("a folder");
     fs::write(world.path().join("data/chains"), "in the way").expect("written");
     let report = world.check();
-    assert_told(&report, Level::Ok, "FileLedger.Location: ");
-    assert_told(&report, Level::Problem, "data/chains is not a folder");
+    assert_told(&report, Severity::Ok, "FileLedger.Location: ");
+    assert_told(&report, Severity::Problem, "data/chains is not a folder");
 }
 
 #[test]
@@ -232,7 +236,7 @@ fn authorities_that_are_not_there_are_warned_of_and_keep_nobody_from_starting() 
     let report = world.check();
     assert!(report.would_start(), "{}", report.text());
     let told = "General.TLS.RootCAs: cannot read /no/such/ca.crt";
-    assert_told(&report, Level::Warning, told);
+    assert_told(&report, Severity::Warning, told);
 }
 
 #[test]
@@ -284,7 +288,7 @@ fn what_a_start_would_stumble_over_is_found_before_it() {
         ("FABRIC_LOGGING_SPEC", "louder".to_owned(), "louder"),
     ] {
         let report = World::good("").with(variable, &value).check();
-        assert_told(&report, Level::Problem, part);
+        assert_told(&report, Severity::Problem, part);
     }
 }
 
@@ -295,7 +299,7 @@ fn two_listeners_at_one_address_are_found() {
         .with("ORDERER_ADMIN_LISTENADDRESS", "127.0.0.1:7123");
     assert_told(
         &world.check(),
-        Level::Problem,
+        Severity::Problem,
         "the admin listener have the same address, 127.0.0.1:7123",
     );
 }
@@ -310,7 +314,7 @@ fn an_address_in_use_is_no_problem_since_the_node_may_run() {
     assert!(report.would_start());
     assert_told(
         &report,
-        Level::Warning,
+        Severity::Warning,
         &format!("the admin listener: {address} is in use"),
     );
 }
@@ -330,7 +334,7 @@ fn a_private_key_that_others_can_read_is_warned_of() {
                 key.display().to_string(),
             ),
         ]));
-        let found = texts(&report, Level::Warning)
+        let found = texts(&report, Severity::Warning)
             .iter()
             .any(|one| one.starts_with(&text));
         assert_eq!(found, warned, "{mode:o}\n{}", report.text());
@@ -354,7 +358,7 @@ fn a_certificate_that_listeners_share_is_warned_of_once() {
             &format!("[{}]", file("ca.crt")),
         )
         .check();
-    let warnings = texts(&report, Level::Warning).into_iter();
+    let warnings = texts(&report, Severity::Warning).into_iter();
     let shared = warnings.filter(|text| text.contains("tls/server.crt"));
     assert_eq!(shared.count(), 1, "{}", report.text());
 }
@@ -376,7 +380,28 @@ fn a_file_system_with_little_room_is_warned_of_once() {
     let found = places::low_disks(&folders, &guard);
     let keys: Vec<_> = found
         .iter()
-        .filter_map(|one| one.text.split(':').next())
+        .filter_map(|one| one.what.split(':').next())
         .collect();
     assert_eq!(keys, ["ledger", "other"]);
+}
+
+#[test]
+fn advice_for_missing_file_ignores_words_in_its_path() {
+    let world = World::good("");
+    let file = world.path().join("tls/expired/server.crt").display().to_string();
+    let report = world.with("ORDERER_GENERAL_TLS_CERTIFICATE", &file).check();
+    let mut findings = report
+        .findings()
+        .iter()
+        .filter(|finding| finding.what.contains(&file))
+        .peekable();
+    assert!(findings.peek().is_some(), "{}", report.text());
+    for finding in findings {
+        assert_eq!(finding.code, Code::FileUnreadable, "{finding:?}");
+        assert!(
+            finding.next.as_ref().unwrap().contains("ls -l FILE"),
+            "{finding:?}"
+        );
+    }
+    assert!(report.json().contains(r#""code": "file_unreadable""#));
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
+use client::diagnostics::{Code, Finding};
 use configtx::identity::SigningIdentity;
 use ledger::factory::INDEX;
 use logging::format::Format;
@@ -13,15 +14,15 @@ use logging::spec::Spec;
 use super::archive;
 use super::names;
 use super::places;
-use super::report::Finding;
+use super::report::{ok, problem, warning};
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
 use crate::config::{Config, Environment, Listen, ServerTls};
 use crate::server::expiry::{files, warnings::ExpiryWarnings};
 use crate::server::foreign;
-use crate::server::local_msp;
+use crate::server::local_msp::{self, LocalMspError};
 use crate::server::tls_files;
-use crate::tls::{Acceptor, OwnPairs};
+use crate::tls::{Acceptor, OwnPairs, TlsError};
 
 /// Folders that a start opens in `FileLedger.Location`. Any of them may belong to another user.
 const DATA_FOLDERS: [&str; 4] = ["chains", INDEX, "pendingops/join", "pendingops/remove"];
@@ -38,23 +39,45 @@ pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
         findings.extend(archive::findings(location, &config.ledger.location, environment));
     }
     findings.extend(dates(config));
-    findings.extend(tls_files::warnings(config).into_iter().map(Finding::warning));
+    findings.extend(
+        tls_files::warnings(config)
+            .into_iter()
+            .map(|(code, text)| warning(code, text)),
+    );
     findings.extend(names::certificates_without_names(config));
     findings
+}
+
+fn tls_code(error: &TlsError) -> Code {
+    match error {
+        TlsError::Unreadable { .. } => Code::FileUnreadable,
+        TlsError::Missing { .. } | TlsError::Broken { .. } => Code::InvalidCertificateFile,
+        TlsError::Pair { .. } => Code::KeyMismatch,
+        TlsError::NoClientRoots | TlsError::Library(_) => Code::InvalidSetting,
+    }
+}
+
+fn msp_code(error: &LocalMspError) -> Code {
+    match error {
+        LocalMspError::Unreadable { .. } | LocalMspError::Empty { .. } => Code::FileUnreadable,
+        LocalMspError::NoCertificate { .. } => Code::InvalidCertificateFile,
+        LocalMspError::NoKey { .. } => Code::SigningKeyMissing,
+        LocalMspError::Token(_) => Code::HsmFailing,
+    }
 }
 
 fn logging(environment: &Environment) -> Finding {
     let text = environment.get("FABRIC_LOGGING_SPEC").map_or("", String::as_str);
     match Spec::parse(text) {
-        Ok(spec) => Finding::ok(format!("FABRIC_LOGGING_SPEC: {spec}")),
-        Err(error) => Finding::problem(error.to_string()),
+        Ok(spec) => ok(format!("FABRIC_LOGGING_SPEC: {spec}")),
+        Err(error) => problem(Code::InvalidSetting, error.to_string()),
     }
 }
 
 fn log_format(environment: &Environment) -> Option<Finding> {
     let text = environment.get("FABRIC_LOGGING_FORMAT")?;
     let error = Format::parse(text, false).err()?;
-    Some(Finding::problem(error.to_string()))
+    Some(problem(Code::InvalidSetting, error.to_string()))
 }
 
 /// The node's identity, and what fetching blocks needs.
@@ -62,10 +85,10 @@ fn identity(config: &Config) -> Vec<Finding> {
     let general = &config.general;
     let identity = match local_msp::load(general) {
         Ok(identity) => Arc::new(identity),
-        Err(error) => return vec![Finding::problem(format!("{}: {error}", error.setting()))],
+        Err(error) => return vec![problem(msp_code(&error), format!("{}: {error}", error.setting()))],
     };
     let subject = identity.certificate().subject().to_owned();
-    let mut findings = vec![Finding::ok(format!(
+    let mut findings = vec![ok(format!(
         "General.LocalMSPDir: {subject} of {}, with its private key",
         general.local_msp_id
     ))];
@@ -79,13 +102,17 @@ fn identity(config: &Config) -> Vec<Finding> {
     if let Some(token) = &general.bccsp.pkcs11
         && let Err(error) = sdk::pkcs11::check_label(token)
     {
-        findings.push(Finding::warning(format!("General.BCCSP.PKCS11: {error}")));
+        findings.push(warning(
+            Code::HsmFailing,
+            format!("General.BCCSP.PKCS11: {error}"),
+        ));
     }
     let puller = OwnPairs::read(general).and_then(|own| Puller::load(general, &own, identity));
     if let Err(error) = puller {
-        findings.push(Finding::problem(format!(
-            "block requests to other orderers: {error}"
-        )));
+        findings.push(problem(
+            tls_code(&error),
+            format!("block requests to other orderers: {error}"),
+        ));
     }
     findings
 }
@@ -94,11 +121,11 @@ fn identity(config: &Config) -> Vec<Finding> {
 fn signature(identity: &SigningIdentity, label: &str) -> Finding {
     let began = Instant::now();
     match identity.try_sign(b"how long does it take?") {
-        Ok(_) => Finding::ok(format!(
+        Ok(_) => ok(format!(
             "General.BCCSP.PKCS11: token {label:?} has signed in {:.1} ms",
             began.elapsed().as_secs_f64() * 1000.0
         )),
-        Err(error) => Finding::problem(format!("General.BCCSP.PKCS11: {error}")),
+        Err(error) => problem(Code::HsmFailing, format!("General.BCCSP.PKCS11: {error}")),
     }
 }
 
@@ -107,11 +134,12 @@ fn calls(config: &Config) -> Finding {
     let general = &config.general;
     let cluster = OwnPairs::read(general).and_then(|own| Cluster::new(general, &own, Arc::default()));
     match (cluster, config.general.lack_for_cluster()) {
-        (Err(error), _) => Finding::problem(format!("calls to other orderers: {error}")),
-        (Ok(_), Some(lack)) => Finding::warning(format!(
-            "this node cannot take part in channels with several orderers: {lack}"
-        )),
-        (Ok(_), None) => Finding::ok("calls to other orderers: certificate, key and authorities are valid"),
+        (Err(error), _) => problem(tls_code(&error), format!("calls to other orderers: {error}")),
+        (Ok(_), Some(lack)) => warning(
+            Code::SuspiciousSetting,
+            format!("this node cannot take part in channels with several orderers: {lack}"),
+        ),
+        (Ok(_), None) => ok("calls to other orderers: certificate, key and authorities are valid"),
     }
 }
 
@@ -171,7 +199,7 @@ fn listeners(config: &Config) -> Vec<Finding> {
                 "the {} listener and the {name} listener have the same address, {listen}",
                 other.name
             );
-            findings.push(Finding::problem(text));
+            findings.push(problem(Code::InvalidSetting, text));
         } else {
             findings.push(places::address(name, listen));
         }
@@ -189,10 +217,10 @@ fn tls(config: &Config, place: &ListenerSettings<'_>) -> Option<Finding> {
         Acceptor::for_grpc(Some(settings), time_max)
     };
     Some(match acceptor {
-        Ok(_) => Finding::ok(format!(
+        Ok(_) => ok(format!(
             "TLS of the {name} listener: certificate and key belong together"
         )),
-        Err(error) => Finding::problem(format!("TLS of the {name} listener: {error}")),
+        Err(error) => problem(tls_code(&error), format!("TLS of the {name} listener: {error}")),
     })
 }
 
@@ -214,7 +242,7 @@ fn folders(config: &Config) -> Vec<Finding> {
             .filter_map(|folder| places::unusable("FileLedger.Location", folder)),
     );
     if let Err(error) = foreign::refuse(config) {
-        findings.push(Finding::problem(error.to_string()));
+        findings.push(problem(Code::ForeignData, error.to_string()));
     }
     if let Some(guard) = &config.general.disk_guard {
         findings.extend(places::low_disks(&all, guard));
@@ -231,11 +259,14 @@ fn dates(config: &Config) -> Vec<Finding> {
     let due = watch.due(&all, now);
     let first = all.iter().min_by_key(|dated| dated.not_after);
     match first {
-        Some(first) if due.is_empty() => vec![Finding::ok(format!(
+        Some(first) if due.is_empty() => vec![ok(format!(
             "{} certificates are valid; the first to expire is the {first}, on {}",
             all.len(),
             first.end()
         ))],
-        _ => due.into_iter().map(Finding::warning).collect(),
+        _ => due
+            .into_iter()
+            .map(|text| warning(Code::CertificateValidity, text))
+            .collect(),
     }
 }

@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use client::diagnostics::Code;
+
 use crate::config::{Config, ServerTls};
 use crate::tls::files::certificates;
 
@@ -11,12 +13,15 @@ use crate::tls::files::certificates;
 const OTHERS_READ: u32 = 0o044;
 
 /// A warning for each private key that others may read, and for each authority that cannot be read.
-pub fn warnings(config: &Config) -> Vec<String> {
+pub fn warnings(config: &Config) -> Vec<(Code, String)> {
     let open = private_keys(config).into_iter().filter(|file| others_read(file));
     let open = open.map(|file| {
-        format!(
-            "the private key {} can be read by others than its owner: chmod 600",
-            file.display()
+        (
+            Code::KeyFileExposed,
+            format!(
+                "the private key {} can be read by others than its owner: chmod 600",
+                file.display()
+            ),
         )
     });
     open.chain(unread_authorities(config)).collect()
@@ -24,7 +29,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
 
 /// Unreadable `TLS.RootCAs` of the listeners, which nothing is verified with. The reference does not start with them;
 /// here they are harmless.
-fn unread_authorities(config: &Config) -> Vec<String> {
+fn unread_authorities(config: &Config) -> Vec<(Code, String)> {
     let sections = [
         ("General", config.general.tls.as_ref()),
         ("Admin", config.admin.tls.as_ref()),
@@ -35,8 +40,9 @@ fn unread_authorities(config: &Config) -> Vec<String> {
         let files = tls.into_iter().flat_map(|tls| &tls.root_cas);
         warnings.extend(files.filter_map(|file| {
             let error = certificates(file).err()?;
-            Some(format!(
-                "{section}.TLS.RootCAs: {error}; the node does not need the file"
+            Some((
+                Code::FileUnreadable,
+                format!("{section}.TLS.RootCAs: {error}; the node does not need the file"),
             ))
         }));
     }

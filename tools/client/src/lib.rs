@@ -31,7 +31,8 @@
 //! | [`operations`] | the operations listener: readiness, version |
 //! | [`retention`] | what a node has pruned and archived; requests to prune |
 //! | [`status`] | how the nodes of a cluster stand, side by side |
-//! | [`doctor`] | what is wrong with them, and what to do |
+//! | [`diagnostics`] | problems of nodes and channels, with codes and advice |
+//! | [`doctor`] | the same findings without codes |
 //!
 //! What applications need as well is the crate `sdk`; its modules are here under the same names.
 //!
@@ -49,6 +50,7 @@ pub mod config_update;
 pub mod configtx_yaml;
 pub mod consenters;
 pub mod crypto;
+pub mod diagnostics;
 pub mod doctor;
 #[cfg(test)]
 mod fake_orderer;

@@ -3,7 +3,7 @@
 
 use client::connection::Address;
 use client::connection_file::{ConnectionFile, TlsFiles};
-use client::doctor::dial::speaks_tls;
+use client::diagnostics::dial::speaks_tls;
 use client::participation::AdminClient;
 
 use super::Failure;

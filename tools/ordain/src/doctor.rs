@@ -8,7 +8,7 @@ use client::ConnectionFile;
 use client::config_update;
 use client::connection::connect_first;
 use client::consenters::RunningNodes;
-use client::doctor::{Diagnosis, Finding, Severity, channel, nodes, policies};
+use client::diagnostics::{Code, Diagnosis, Finding, channel, nodes, policies};
 use client::envelope::EnvelopeSigner;
 use client::participation::BlockChoice;
 use client::status::{ClusterStatus, NodeAccess};
@@ -19,7 +19,7 @@ use protos::ChannelId;
 
 use super::connect::Wait;
 use super::nodes::{Nodes, NodesArgs};
-use super::table::{Color, has_colors};
+use super::table::has_colors;
 use super::{Failure, output};
 
 /// How long a node may take to deliver a config.
@@ -56,7 +56,7 @@ impl Args {
         if self.json {
             output::json(&diagnosis)?;
         } else {
-            output::text(diagnosis.painted(paint))?;
+            output::text(diagnosis.text(has_colors()))?;
         }
         if diagnosis.is_well() {
             Ok(())
@@ -64,15 +64,6 @@ impl Args {
             Err(Failure::problems_found())
         }
     }
-}
-
-fn paint(severity: Severity, word: &str) -> String {
-    let color = match severity {
-        Severity::Ok => Color::Green,
-        Severity::Warning => Color::Yellow,
-        Severity::Problem => Color::Red,
-    };
-    color.paint(word, has_colors())
 }
 
 /// `options` are the flags that name the connection file, for the advice.
@@ -84,7 +75,8 @@ async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let missing = status.missing_channel.iter();
     findings.extend(missing.map(|name| {
         let place = format!("channel {name}");
-        Finding::problem(place, "it is on no node", nodes.join_command(options))
+        Finding::problem(Code::ChannelMissing, place, "it is on no node")
+            .with_next(nodes.join_command(options))
     }));
     findings.extend(of_configs);
     Ok(Diagnosis { findings })
@@ -107,14 +99,13 @@ async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Findi
         match newest_config(&name, &nodes, file).await {
             Ok(config) => {
                 solo.extend(of_solo(&config, &nodes));
-                findings.extend(channel::findings_with_keys(&config, tls, SystemTime::now(), &told, &running).await);
+                findings.extend(channel::findings(&config, tls, SystemTime::now(), &told, &running).await);
                 findings.extend(policies::findings(&config));
             }
             Err(reason) => findings.push(Finding::warning(
+                Code::ConfigUnavailable,
                 format!("channel {name}"),
                 format!("its config cannot be fetched, so its consenters were not checked: {reason}"),
-                "give the admin listener of a node that orders the channel (--admin, or admin and admin_tls in the connection \
-                 file), or the identity of somebody who may read it",
             )),
         }
     }
@@ -126,14 +117,13 @@ fn of_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
     (config.orderer().consensus_type.kind == SOLO && nodes.len() > 1).then(|| {
         let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
         Finding::problem(
+            Code::SoloOnSeveralNodes,
             format!("channel {}", config.channel_id()),
             format!(
                 "it is a solo channel, but is on {} nodes, and each orders a chain of its own: {}",
                 names.len(),
                 names.join(", ")
             ),
-            "keep it on one node. On the others save its blocks (orderer ledger export) and remove it (ordain channel remove). \
-             For several nodes, run ordain config migrate-to-raft afterwards",
         )
     })
 }

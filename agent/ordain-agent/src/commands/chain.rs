@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::connection::Target;
 use client::connection_file::{ConnectionFile, ConnectionFileError};
 use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::doctor::Finding;
+use client::diagnostics::{Code, Finding};
 use client::envelope::EnvelopeSigner;
 use protos::BlockNumber;
 use protos::wire::common::Status;
@@ -130,12 +130,12 @@ async fn finding(file: &ConnectionFile, height: Option<u64>) -> Option<Finding> 
             format!("the agent cannot continue: it needs block {number}, which the orderers have pruned");
         let next = "stop it and run ordain-agent state import with a recent snapshot of another member, or list an orderer with all \
                     blocks in the connection file";
-        return Some(Finding::problem(place, what, next));
+        return Some(Finding::problem(Code::BlocksPruned, place, what).with_next(next));
     }
     let number = missing(0).await?;
     let what =
         format!("the orderers have pruned block {number}, so the state cannot be rebuilt from the chain");
     let next = "run ordain-agent backup more often than the orderers prune: it includes a snapshot. Or list an orderer with all \
                 blocks in the connection file";
-    Some(Finding::warning(place, what, next))
+    Some(Finding::warning(Code::BlocksPruned, place, what).with_next(next))
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cli::table::{Color, has_colors};
+use cli::table::has_colors;
 use cli::{Failure, output};
 use client::connection::Target;
 use client::connection_file::{ConnectionFile, TlsFiles};
-use client::doctor::{Diagnosis, Finding, Severity};
+use client::diagnostics::{Code, Diagnosis, Finding};
 use services::listeners::Settings;
 
 use super::{AgentArgs, chain, escrow, freshness};
@@ -56,7 +56,7 @@ impl Args {
         if self.json {
             output::json(&diagnosis)?;
         } else {
-            output::text(diagnosis.painted(paint))?;
+            output::text(diagnosis.text(has_colors()))?;
         }
         if diagnosis.is_well() {
             Ok(())
@@ -66,31 +66,22 @@ impl Args {
     }
 }
 
-fn paint(severity: Severity, word: &str) -> String {
-    let color = match severity {
-        Severity::Ok => Color::Green,
-        Severity::Warning => Color::Yellow,
-        Severity::Problem => Color::Red,
-    };
-    color.paint(word, has_colors())
-}
-
 fn of_settings(config: &Config) -> Vec<Finding> {
     let place = config.file.display().to_string();
     let warnings = config.warnings.iter();
-    let warnings = warnings
-        .map(|warning| Finding::warning(&place, warning, "docs/services/settings.md explains each key"));
+    let warnings = warnings.map(|warning| Finding::warning(Code::AgentSetting, &place, warning));
     let file = config.account_key.display().to_string();
     let key = match owner::read_key(config) {
         Err(failure) => {
             let next = failure.next().unwrap_or("ordain-agent account creates a key");
-            Finding::problem(&file, failure.to_string(), next)
+            Finding::problem(Code::AccountKeyUnusable, &file, failure.to_string()).with_next(next)
         }
         Ok(_) if key_file::is_open(&config.account_key) => Finding::warning(
+            Code::KeyFileExposed,
             &file,
             "the account's key can be read by others than its owner",
-            format!("chmod 600 {file}"),
-        ),
+        )
+        .with_next(format!("chmod 600 {file}")),
         Ok(key) => Finding::ok(&file, format!("the key of account {}", key.account())),
     };
     warnings.chain([key]).collect()
@@ -100,16 +91,29 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
     let place = channel.connection.display().to_string();
     let file = match ConnectionFile::read(&channel.connection) {
         Ok(file) => file,
-        Err(error) => return vec![Finding::problem(place, error.to_string(), "put the file right")],
+        Err(error) => {
+            return vec![Finding::problem(
+                Code::InvalidConnectionFile,
+                place,
+                error.to_string(),
+            )];
+        }
     };
     let mut findings = Vec::new();
     if file.genesis.is_none() {
         let next = "add \"genesis\": \"FILE\"; ordain channel fetch NAME 0 gets the block from a node";
-        findings.push(Finding::problem(&place, "it names no genesis block", next));
+        findings.push(
+            Finding::problem(Code::InvalidConnectionFile, &place, "it names no genesis block")
+                .with_next(next),
+        );
     }
     findings.extend(of_single_orderer(&place, &file));
     match orderers::heights(&file).await {
-        Err(error) => findings.push(Finding::problem(&place, error.to_string(), "put the file right")),
+        Err(error) => findings.push(Finding::problem(
+            Code::InvalidConnectionFile,
+            &place,
+            error.to_string(),
+        )),
         Ok(answers) => findings.extend(answers.into_iter().map(of_orderer)),
     }
     findings.extend(of_others(channel).await);
@@ -121,10 +125,8 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
 fn of_single_orderer(place: &str, file: &ConnectionFile) -> Option<Finding> {
     let what = "it lists only one orderer, so the agent cannot notice that this orderer lags or withholds blocks, and has no other \
                 to turn to";
-    let next =
-        "list all orderers of the channel under \"orderers\"; a channel that holds real money needs several";
     let addresses: BTreeSet<_> = file.orderers.iter().map(|orderer| &orderer.address).collect();
-    (addresses.len() == 1).then(|| Finding::warning(place, what, next))
+    (addresses.len() == 1).then(|| Finding::warning(Code::SingleOrderer, place, what))
 }
 
 /// Checks a listener's settings. The agent itself calls it only while its organisation is a voter.
@@ -132,14 +134,16 @@ fn of_listener(name: &str, settings: &Settings) -> Option<Finding> {
     let error = ::listeners::check(name, settings).err()?;
     let next = "correct Channel.Listeners; docs/services/settings.md says where each setting is explained";
     let place = format!("listener {name}");
-    Some(Finding::problem(place, error.to_string(), next))
+    Some(Finding::problem(Code::AgentSetting, place, error.to_string()).with_next(next))
 }
 
 fn of_orderer((address, height): orderers::Answer) -> Finding {
     let place = format!("orderer {address}");
     match height {
         Ok(height) => Finding::ok(place, format!("{height} blocks")),
-        Err(reason) => Finding::warning(place, &reason, orderers::advice(&reason)),
+        Err(reason) => {
+            Finding::warning(Code::OrdererUnreachable, place, &reason).with_next(orderers::advice(&reason))
+        }
     }
 }
 
@@ -157,11 +161,10 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
     let tls = match files.load() {
         Ok(tls) => tls,
         Err(error) => {
-            return vec![Finding::problem(
-                "Channel.TLS",
-                error.to_string(),
-                "put the files right",
-            )];
+            return vec![
+                Finding::problem(Code::AgentSetting, "Channel.TLS", error.to_string())
+                    .with_next("correct the files that Channel.TLS names"),
+            ];
         }
     };
     let guards = channel.guards.iter().map(|address| ("guard", address, address));
@@ -171,7 +174,10 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
     for (part, name, address) in guards.chain(partners) {
         let place = format!("{part} {name}");
         let Ok(address) = address.parse() else {
-            findings.push(Finding::problem(place, "its address is none", "give HOST:PORT"));
+            findings.push(
+                Finding::problem(Code::AgentSetting, place, "its address is none")
+                    .with_next("give HOST:PORT"),
+            );
             continue;
         };
         let target = Target {
@@ -180,11 +186,7 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
         };
         findings.push(match target.connect().await {
             Ok(_) => Finding::ok(place, "answers"),
-            Err(error) => {
-                let next = "is that agent running (Channel.ListenAddress), and does each trust the other's authority \
-                            (Channel.TLS.RootCAs)? A running agent also trusts the channel's authorities, which this check does not know";
-                Finding::warning(place, error.to_string(), next)
-            }
+            Err(error) => Finding::warning(Code::PeerUnreachable, place, error.to_string()),
         });
     }
     findings
@@ -201,8 +203,11 @@ async fn of_agent(agent: &AgentArgs) -> Vec<Finding> {
     let status = match answer.await {
         Ok(status) => status,
         Err(failure) => {
-            let next = "start it with ordain-agent, and look at its log";
-            return vec![Finding::problem("agent", failure.to_string(), next)];
+            return vec![Finding::problem(
+                Code::AgentUnreachable,
+                "agent",
+                failure.to_string(),
+            )];
         }
     };
     let channels = status.channels.into_iter();
@@ -221,29 +226,36 @@ fn of_leaving(voters: &[v1::Voter], leaving: &[String]) -> Finding {
         .iter()
         .find(|name| !voters.iter().any(|voter| voter.organisation == **name))
     {
-        let next = "ordain-agent resolutions voters shows who votes";
-        return Finding::warning(place, format!("{unknown} is no voter of this channel"), next);
+        return Finding::warning(
+            Code::UnknownVoter,
+            place,
+            format!("{unknown} is no voter of this channel"),
+        );
     }
     if escrow::is_payable_without(voters, leaving) {
         return Finding::ok(place, "the others can sign what contracts on other chains pay");
     }
     let what = "more than a third of the power that signs for contracts on other chains is missing, so nobody gets money back from \
                 there";
-    let next = "take them out of the voters first, and keep them in the channel and their agents running until ordain-agent escrow \
-                show ASSET names no list";
-    Finding::problem(place, what, next)
+    Finding::problem(Code::EscrowAtRisk, place, what)
 }
 
 fn of_finding(place: &str, finding: v1::Finding) -> Finding {
     match finding.severity() {
         v1::Severity::Ok => Finding::ok(place, finding.what),
-        v1::Severity::Warning => Finding::warning(place, finding.what, finding.next),
-        v1::Severity::Problem => Finding::problem(place, finding.what, finding.next),
+        v1::Severity::Warning => {
+            Finding::warning(Code::AgentStatus, place, finding.what).with_next(finding.next)
+        }
+        v1::Severity::Problem => {
+            Finding::problem(Code::AgentStatus, place, finding.what).with_next(finding.next)
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use client::diagnostics::Severity;
+
     use super::*;
 
     #[test]
@@ -272,7 +284,8 @@ mod tests {
             what: "it stands still".to_owned(),
             next: "wait".to_owned(),
         };
-        let expected = Finding::problem("channel trade", "it stands still", "wait");
+        let expected =
+            Finding::problem(Code::AgentStatus, "channel trade", "it stands still").with_next("wait");
         assert_eq!(of_finding("channel trade", finding), expected);
     }
 }

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use client::config_change::certificate;
-use client::doctor::{Finding, channel, nodes};
+use client::consenters::RunningNodes;
+use client::diagnostics::{Code, Finding, channel, nodes};
 use client::operations::Reason;
 use client::status::NodeStatus;
 use configtx::Bundle;
@@ -18,19 +19,45 @@ use protos::wire::common::Block;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use sdk::Address;
-use sdk::participation::{AdminClient, BlockChoice};
+use sdk::participation::{AdminClient, AdminError, BlockChoice};
 use sdk::tls::{ClientCertificate, ClientTls, holds_for};
+use tokio::time::timeout;
 
 use super::{enrolment, running};
 use crate::cluster::key_mismatch_advice;
 use crate::config::{CertificatePair, Config, Listen, ServerTls};
 use crate::server::local_msp;
-use crate::tls::files;
+use crate::tls::{TlsError, files};
 
 /// Longest time for each answer of the running node.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// Code of the warning about a key in the files that the node does not use yet.
 const NEW_KEY: &str = "new_key";
+
+/// Why a config or a listener of this node is not available.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AccessError {
+    #[error(transparent)]
+    File(#[from] std::io::Error),
+    #[error("no block: {0}")]
+    Block(#[from] prost::DecodeError),
+    #[error("no config block: {0}")]
+    Config(#[from] configtx::bundle::BundleError),
+    #[error(transparent)]
+    Sealed(#[from] protos::block::SealError),
+    #[error(transparent)]
+    Channel(#[from] protos::id::ChannelIdError),
+    #[error(transparent)]
+    Address(#[from] sdk::connection::AddressError),
+    #[error(transparent)]
+    TlsFile(#[from] TlsError),
+    #[error(transparent)]
+    Tls(#[from] sdk::tls::TlsError),
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    #[error("no answer within {ANSWER_TIME_MAX:?}")]
+    Timeout(#[from] tokio::time::error::Elapsed),
+}
 
 /// Checks the channels of `blocks`, or else of the running node.
 pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding> {
@@ -52,13 +79,12 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
             Err(reason) => {
                 let place = format!("channel {}", bundle.channel_id());
                 let what = format!("its consenters cannot be dialled with this node's certificate: {reason}");
-                let next =
-                    "mend General.Cluster.ClientCertificate and ClientPrivateKey, or General.TLS, first";
-                findings.push(Finding::problem(place, what, next));
+                findings.push(Finding::problem(Code::ClientCertificateUnusable, place, what));
                 continue;
             }
         };
-        findings.extend(channel::findings(bundle, &tls, SystemTime::now()).await);
+        findings
+            .extend(channel::findings(bundle, &tls, SystemTime::now(), &[], &RunningNodes::default()).await);
     }
     findings.extend(of_process(&status));
     findings
@@ -89,38 +115,42 @@ fn of_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {
             Err(reason) => {
                 let next =
                     "fetch one: ordain channel fetch CHANNEL config -o FILE, from any node that orders it";
-                findings.push(Finding::problem(file.display().to_string(), reason, next));
+                findings.push(
+                    Finding::problem(
+                        Code::ConfigUnavailable,
+                        file.display().to_string(),
+                        reason.to_string(),
+                    )
+                    .with_next(next),
+                );
             }
         }
     }
     (configs, findings)
 }
 
-fn read_config(file: &Path) -> Result<Bundle, String> {
-    let bytes = fs::read(file).map_err(|error| error.to_string())?;
-    let block = Block::decode(bytes.as_slice()).map_err(|error| format!("no block: {error}"))?;
-    Bundle::from_block(&block).map_err(|error| format!("no config block: {error}"))
+fn read_config(file: &Path) -> Result<Bundle, AccessError> {
+    let block = Block::decode(fs::read(file)?.as_slice())?;
+    Ok(Bundle::from_block(&block)?)
 }
 
 /// The configs of the running node's channels, from its admin listener.
 async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<Finding>) {
-    let place = format!("admin listener {}", config.admin.listen);
-    let unseen = |reason: String| {
-        let what = format!("the channels of this node were not looked at: {reason}");
-        let next = "start the node and run this again; or give config blocks of another node with --block";
-        vec![Finding::warning(&place, what, next)]
+    let listing = async {
+        let admin = admin(config)?;
+        let list = timeout(ANSWER_TIME_MAX, admin.list()).await??;
+        Ok::<_, AccessError>((admin, list))
     };
-    let admin = match admin(config) {
-        Ok(admin) => admin,
-        Err(reason) => return (Vec::new(), unseen(reason)),
-    };
-    let list = match tokio::time::timeout(ANSWER_TIME_MAX, admin.list()).await {
-        Ok(Ok(list)) => list,
-        Ok(Err(error)) => return (Vec::new(), unseen(error.to_string())),
-        Err(_) => {
+    let (admin, list) = match listing.await {
+        Ok(listed) => listed,
+        Err(error) => {
+            let place = format!("admin listener {}", config.admin.listen);
+            let what = format!("the channels of this node were not looked at: {error}");
+            let next =
+                "start the node and run this again; or give config blocks of another node with --block";
             return (
                 Vec::new(),
-                unseen(format!("no answer within {ANSWER_TIME_MAX:?}")),
+                vec![Finding::warning(Code::AdminUnreachable, place, what).with_next(next)],
             );
         }
     };
@@ -145,31 +175,28 @@ async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<F
     (configs, findings)
 }
 
-fn without_config(name: &str, reason: &str) -> Finding {
+fn without_config(name: &str, reason: &AccessError) -> Finding {
     let next = format!(
         "fetch its config from a node that orders it (ordain channel fetch {name} config), and give it with --block"
     );
     Finding::warning(
+        Code::ConfigUnavailable,
         format!("channel {name}"),
         format!("its config was not looked at: {reason}"),
-        next,
     )
+    .with_next(next)
 }
 
-async fn config_of(admin: &AdminClient, name: &str) -> Result<Bundle, String> {
-    let channel = ChannelId::parse(name).map_err(|error| error.to_string())?;
+async fn config_of(admin: &AdminClient, name: &str) -> Result<Bundle, AccessError> {
+    let channel = ChannelId::parse(name)?;
     let fetching = admin.block(&channel, BlockChoice::Config);
-    let block = tokio::time::timeout(ANSWER_TIME_MAX, fetching)
-        .await
-        .map_err(|_| format!("no answer within {ANSWER_TIME_MAX:?}"))?
-        .map_err(|error| error.to_string())?;
-    let block = block.decode().map_err(|error| error.to_string())?;
-    Bundle::from_block(&block).map_err(|error| error.to_string())
+    let block = timeout(ANSWER_TIME_MAX, fetching).await??;
+    Ok(Bundle::from_block(&block.decode()?)?)
 }
 
-pub(super) fn admin(config: &Config) -> Result<AdminClient, String> {
+pub(super) fn admin(config: &Config) -> Result<AdminClient, AccessError> {
     let (address, tls) = own_listener(&config.admin.listen, config.admin.tls.as_ref())?;
-    AdminClient::new(&address, tls.as_ref()).map_err(|error| error.to_string())
+    Ok(AdminClient::new(&address, tls.as_ref())?)
 }
 
 /// How to call a listener of this node. Its own certificate belongs to the orderer organisation, which the listener usually
@@ -177,14 +204,14 @@ pub(super) fn admin(config: &Config) -> Result<AdminClient, String> {
 pub(super) fn own_listener(
     listen: &Listen,
     tls: Option<&ServerTls>,
-) -> Result<(Address, Option<ClientTls>), String> {
-    let address: Address = dialled(listen).parse().map_err(|error| format!("{error}"))?;
+) -> Result<(Address, Option<ClientTls>), AccessError> {
+    let address: Address = dialled(listen).parse()?;
     let Some(tls) = tls else {
         return Ok((address, None));
     };
     let mut authorities = Vec::new();
     for file in tls.root_cas.iter().chain(&tls.client_root_cas) {
-        let found = files::certificates(file).map_err(|error| error.to_string())?;
+        let found = files::certificates(file)?;
         authorities.extend(found.iter().map(|der| der.to_vec()));
     }
     let own = CertificatePair {
@@ -204,13 +231,17 @@ fn dialled(listen: &Listen) -> String {
 }
 
 /// TLS as in this node's calls to other orderers.
-fn own_tls(config: &Config, authorities: &[Vec<u8>]) -> Result<ClientTls, String> {
+fn own_tls(config: &Config, authorities: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
     client_tls(config.general.cluster.client.as_ref(), authorities)
 }
 
-fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result<ClientTls, String> {
-    let read =
-        |file: &Path| fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()));
+fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
+    let read = |file: &Path| {
+        fs::read(file).map_err(|source| TlsError::Unreadable {
+            file: file.to_owned(),
+            source,
+        })
+    };
     let pair = match pair {
         Some(pair) => Some((read(&pair.certificate)?, read(&pair.private_key)?)),
         None => None,
@@ -219,7 +250,7 @@ fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result
         .as_ref()
         .map(|(certificate, key)| ClientCertificate { certificate, key });
     let authorities = authorities.iter().map(Vec::as_slice);
-    ClientTls::for_authorities(authorities, shown).map_err(|error| error.to_string())
+    Ok(ClientTls::for_authorities(authorities, shown)?)
 }
 
 /// Whether the config knows this node, and others accept what it signs.
@@ -242,9 +273,7 @@ fn own_signature(config: &Config, bundle: &Bundle) -> Option<Finding> {
     let place = format!("this node in {}", bundle.channel_id());
     let (subject, msp_id) = (identity.certificate().subject(), identity.msp_id());
     let what = format!("nobody will take the blocks that it signs, as {subject} of {msp_id}: {error}");
-    let next = "set General.LocalMSPID and LocalMSPDir to those of an orderer organisation of the channel; if it is a \
-                new one, tell the channel first: ordain config add-org orderer";
-    Some(Finding::problem(place, what, next))
+    Some(Finding::problem(Code::SignerRejected, place, what))
 }
 
 /// Whether `members` have this node's TLS certificates; none on channels without members.
@@ -278,11 +307,10 @@ fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Findi
         "it is the consenter {address}, but the config has another {wrong} TLS certificate for it: other orderers \
          refuse it"
     );
-    Some(Finding::problem(
-        place,
-        what,
-        key_mismatch_advice(&address, members.len()),
-    ))
+    Some(
+        Finding::problem(Code::ConsenterKeyMismatch, place, what)
+            .with_next(key_mismatch_advice(&address, members.len())),
+    )
 }
 
 /// No consenter has this node's keys. If one has its port, the certificate was replaced.
@@ -301,7 +329,8 @@ fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
         "the config has another key for {address}, which looks like this node: with these files it only follows, and \
          other orderers refuse it\nthis node: {own}\nin config: {expected}"
     );
-    Finding::problem(place, what, key_mismatch_advice(&address, members.len()))
+    Finding::problem(Code::ConsenterKeyMismatch, place, what)
+        .with_next(key_mismatch_advice(&address, members.len()))
 }
 
 /// The member that other orderers reach where this node listens.

@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use client::doctor::Finding;
+use client::diagnostics::{Code, Finding};
 use configtx::Bundle;
 use configtx::validator::consenters::check_identity;
 use consensus::Member;
@@ -39,7 +39,7 @@ pub(super) fn own_place(
     );
     let next = "give General.LocalMSPDir its old certificate and key back, and restart the node. A renewed certificate needs \
                 the same key";
-    Some(Finding::problem(place, what, next))
+    Some(Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next(next))
 }
 
 /// `member` has the key of this node.
@@ -51,20 +51,19 @@ fn with_own_key(config: &Config, place: &str, member: &Member, members: &[Member
             "it listens as the consenter {}, but has the enrolment key of {address}",
             here.address()
         );
-        return Finding::problem(
-            place,
-            what,
-            "give General.LocalMSPDir the certificate and key of this node, and restart it. If it has them, the config is wrong: \
-             docs/operating/bft.md#wrong-identities",
-        );
+        return Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next("give General.LocalMSPDir the certificate and key of this node, and restart it. If it has them, the config is wrong: \
+             docs/operating/bft.md#wrong-identities");
     }
     let own = &config.general.local_msp_id;
     match member.identity.as_ref().map(|identity| &identity.msp_id) {
         Some(listed) if listed != own => Finding::problem(
+            Code::ConsenterIdentityMismatch,
             place,
             format!("it is the consenter {address} of {listed}, but General.LocalMSPID is {own}"),
-            format!("set General.LocalMSPID to {listed}, and restart the node"),
-        ),
+        )
+        .with_next(format!(
+            "set General.LocalMSPID to {listed}, and restart the node"
+        )),
         _ => Finding::ok(
             place,
             format!("it is the consenter {address}, with the enrolment key that the config has"),

@@ -2,16 +2,15 @@
 //!
 //! ```text
 //! config check ──> settings, files, keys, folders, dates ──┐
-//! ports ─────────> who has them ──────────────────────────┼──> client::doctor::Diagnosis
+//! ports ─────────> who has them ──────────────────────────┼──> client::diagnostics::Diagnosis
 //! running ───────> what the node says of its channels ─────┤
 //! channels ──────> configs in force, from the running node │
 //!     ├─> own certificate against them ───────────────────┤
-//!     └─> client::doctor::channel: the other consenters ──┘
+//!     └─> client::diagnostics::channel: the other consenters ──┘
 //! ```
 //!
 //! | module | holds |
 //! |---|---|
-//! | `advice` | advice for findings of the check of the settings |
 //! | `ports` | the process that listens on a port |
 //! | `running` | what the running node says of its channels |
 //! | `channels` | configs in force, and this node's place in them |
@@ -19,7 +18,6 @@
 //!
 //! Why there is one here and one in `ordain`: `docs/adr/020-two-doctors.md`. Nothing is made or changed.
 
-mod advice;
 mod channels;
 mod enrolment;
 mod ports;
@@ -29,7 +27,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use client::doctor::{Diagnosis, Finding};
+use client::diagnostics::{Code, Diagnosis, Finding};
 
 use crate::config::{Config, Environment, locate};
 use crate::config_check;
@@ -72,7 +70,7 @@ pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
     let text = if arguments.json {
         serde_json::to_string(&diagnosis).unwrap_or_default() + "\n"
     } else {
-        diagnosis.text()
+        diagnosis.text(false)
     };
     // Fails if the reader has closed the pipe.
     let _ = std::io::stdout().write_all(text.as_bytes());
@@ -85,7 +83,9 @@ pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
 
 fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
     let checked = config_check::check(environment);
-    let mut findings: Vec<Finding> = checked.findings().iter().filter_map(advice::of).collect();
+    let mut findings = checked.findings().to_vec();
+    // `ports` reports these with the process.
+    findings.retain(|finding| finding.code != Code::PortInUse);
     let config = locate(environment).and_then(|file| Config::read(&file, environment));
     // The fault was reported above.
     let Ok(config) = config else {
@@ -96,9 +96,9 @@ fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
     match runtime {
         Ok(runtime) => findings.extend(runtime.block_on(channels::findings(&config, &arguments.block))),
         Err(error) => findings.push(Finding::problem(
+            Code::ResourceLimit,
             "this machine",
             format!("nothing can be dialled: {error}"),
-            "see the limits of this user: ulimit -a",
         )),
     }
     findings

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::{TcpListener, ToSocketAddrs as _};
 
-use client::doctor::Finding;
+use client::diagnostics::{Code, Finding};
 
 use crate::config::{Config, Listen};
 
@@ -57,8 +57,7 @@ fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Find
         }
         Some(ListeningProcess { id, name: other }) => {
             let what = format!("process {id} ({other}) has the port, and it is no orderer");
-            let next = "end that process, or give the node another port";
-            Finding::problem(place, what, next)
+            Finding::problem(Code::PortInUse, place, what)
         }
         None => {
             let what = "somebody has the port, and this user may not see who";
@@ -66,7 +65,7 @@ fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Find
                 "run this as the node's user or as root, or: ss -ltnp 'sport = :{}'",
                 listen.port
             );
-            Finding::warning(place, what, next)
+            Finding::warning(Code::PortInUse, place, what).with_next(next)
         }
     }
 }

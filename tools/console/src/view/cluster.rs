@@ -5,7 +5,8 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use client::doctor::{Finding, Severity, channel, nodes, policies};
+use client::consenters::RunningNodes;
+use client::diagnostics::{Finding, Severity, channel, nodes, policies};
 use client::participation::{AdminError, ChannelInfo};
 use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
 use client::tls::ClientTls;
@@ -155,7 +156,8 @@ async fn examine(app: &App) -> Result<Vec<Finding>, Refusal> {
         Some(tls) => tls.clone(),
         None => ClientTls::for_authorities([], None).map_err(Refusal::unreadable)?,
     };
-    let mut findings = channel::findings(&config, &tls, SystemTime::now()).await;
+    let mut findings =
+        channel::findings(&config, &tls, SystemTime::now(), &[], &RunningNodes::default()).await;
     findings.extend(policies::findings(&config));
     Ok(findings)
 }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use client::config_update::UpdateEnvelope;
-use client::doctor::policies::absolute_bytes_min;
+use client::diagnostics::policies::absolute_bytes_min;
 use configtx::bundle::BundleError;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
 use configtx::{Bundle, StructureError};
@@ -184,7 +184,7 @@ pub(super) fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> 
 mod tests {
     use client::config_edit::batch::{BatchChange, set_batch};
     use client::config_edit::policy::set_policy;
-    use client::doctor::policies::findings;
+    use client::diagnostics::policies::findings;
     use configtx::policy_rule::parse_policy;
     use prost::Message as _;
     use protos::wire::common::Block;

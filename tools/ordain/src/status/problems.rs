@@ -1,6 +1,6 @@
 //! The problems below the tables, each with the nodes that report it and the next step.
 
-use client::doctor::{Severity, nodes};
+use client::diagnostics::{Severity, nodes};
 use client::operations::Reason;
 use client::status::{ClusterStatus, NodeStatus};
 

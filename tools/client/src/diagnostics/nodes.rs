@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::finding::Finding;
+use super::code::CERTIFICATE_RENEWAL;
+use super::{Code, Finding, Severity};
 use crate::operations::{Certificate, Reason};
 use crate::status::{ALIVE, ChannelStatus, ClusterStatus, NodeStatus};
 
@@ -32,10 +33,7 @@ fn of_node(node: &NodeStatus) -> Vec<Finding> {
     let place = format!("node {}", node.node);
     let error = node.error.as_deref().unwrap_or("no answer");
     if !node.answered() {
-        let next = "is the process running there? Its log says why it ended; orderer doctor, run there, says whether it \
-                    would start. If it runs: are these the addresses of its operations and admin listeners, and may \
-                    this client call them (--ca, --client-cert, --client-key)?";
-        return vec![Finding::problem(place, error, next)];
+        return vec![Finding::problem(Code::NodeUnreachable, place, error)];
     }
     let mut findings = Vec::new();
     if node.state == ALIVE {
@@ -45,12 +43,9 @@ fn of_node(node: &NodeStatus) -> Vec<Finding> {
                 "it is alive, but its channels are not known: no admin listener is given for it".to_owned()
             }
         };
-        let next = "give its admin listener: --admin, or admin (and admin_tls) in the connection file";
-        findings.push(Finding::warning(&place, what, next));
+        findings.push(Finding::warning(Code::AdminUnreachable, &place, what));
     } else if node.error.is_some() {
-        let next = "give the operations listener of the node: the admin listener has no data on disks, certificates \
-                    and clocks";
-        findings.push(Finding::warning(&place, error, next));
+        findings.push(Finding::warning(Code::OperationsUnreachable, &place, error));
     }
     findings.extend(node.reasons.iter().map(|reason| of_reason(&place, reason)));
     for channel in &node.channels {
@@ -107,11 +102,12 @@ pub fn explain(reason: &Reason) -> (&str, &str) {
 /// A problem if the reason blocks, else a warning.
 pub fn of_reason(place: &str, reason: &Reason) -> Finding {
     let (what, next) = explain(reason);
-    if reason.blocking {
-        Finding::problem(place, what, next)
+    let severity = if reason.blocking {
+        Severity::Problem
     } else {
-        Finding::warning(place, what, next)
-    }
+        Severity::Warning
+    };
+    Finding::new(severity, Code::Reported(reason.code.clone()), place, what).with_next(next)
 }
 
 /// Advice for a reason of `/readyz`.
@@ -124,10 +120,7 @@ fn next_step(code: &str) -> &'static str {
              docs/operating/operations.md"
         }
         "disk_hangs" => "check the disk (dmesg, iostat): a restart of the node does not help",
-        "certificate_expired" | "certificate_expires" => {
-            "ordain crypto renew FILE makes a new one for the SAME key, where the key of its authority is; the node reads it by \
-             itself. One with another key must be put into the channels before the node restarts: ordain config rotate"
-        }
+        "certificate_expired" | "certificate_expires" => CERTIFICATE_RENEWAL,
         "unreadable" => "restore the file or its mode before the next start",
         "quarantined" => {
             "the other channels are not affected. Fix the cause, then restart the node. If its blocks are \
@@ -185,7 +178,9 @@ fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
                 "this machine's clock is {} s away from those of all nodes",
                 ours / 1000
             );
-            return Some(Finding::warning("clocks", what, "check its time service"));
+            return Some(
+                Finding::warning(Code::ClockSkew, "clocks", what).with_next("check its time service"),
+            );
         }
         return Some(Finding::ok(
             "clocks",
@@ -193,11 +188,11 @@ fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
         ));
     }
     let what = format!("{} is {seconds} ahead of {}", last.0, first.0);
-    let next = "check the time service on both: timedatectl, chronyc tracking";
+
     Some(if apart > CLOCK_MS_MANY {
-        Finding::problem("clocks", what, next)
+        Finding::problem(Code::ClockSkew, "clocks", what)
     } else {
-        Finding::warning("clocks", what, next)
+        Finding::warning(Code::ClockSkew, "clocks", what)
     })
 }
 
@@ -206,13 +201,13 @@ fn versions(nodes: &[NodeStatus]) -> Option<Finding> {
     (versions.len() > 1).then(|| {
         let versions: Vec<&str> = versions.into_iter().collect();
         let what = format!("the nodes run different versions: {}", versions.join(", "));
-        Finding::warning("versions", what, "finish the upgrade, one node at a time")
+        Finding::warning(Code::VersionSkew, "versions", what)
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Severity;
+
     use super::*;
     use crate::status::Verdict;
 

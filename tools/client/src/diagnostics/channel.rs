@@ -15,34 +15,20 @@ use protos::wire::etcdraft::Consenter;
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::dial::{DialError, Shown, dial};
-use super::finding::{Finding, Severity};
+use super::dial::{DialError, Shown, inspect};
+use super::{Code, Finding, Severity};
 use crate::config_change::certificate;
 use crate::connection::Address;
-use crate::consenters::{NEW_VIEW_ADVICE, RunningNodes, oversized_new_view};
+use crate::consenters::{RunningNodes, oversized_new_view};
 use crate::operations::Certificate as NodeCertificate;
 use crate::tls::ClientTls;
 
 /// Certificates that expire within this time get a warning, since a rotation takes time.
 const EXPIRY_TIME: Duration = Duration::from_hours(30 * 24);
 
-/// Connects to all consenters of `config` with the certificate of `tls`, and returns all findings.
-pub async fn findings(config: &Bundle, tls: &ClientTls, now: SystemTime) -> Vec<Finding> {
-    findings_beyond(config, tls, now, &[]).await
-}
-
-/// The same without warnings about the end of certificates that the nodes have [warned of](super::nodes::expiring).
-pub async fn findings_beyond(
-    config: &Bundle,
-    tls: &ClientTls,
-    now: SystemTime,
-    told: &[&NodeCertificate],
-) -> Vec<Finding> {
-    findings_with_keys(config, tls, now, told, &RunningNodes::default()).await
-}
-
-/// Like [`findings_beyond`], and also compares the enrolment certificates in a BFT config with the keys of `nodes`.
-pub async fn findings_with_keys(
+/// Connects to all consenters of `config` with the certificate of `tls`, and compares the enrolment certificates in a BFT config with
+/// the keys of `nodes`. Omits expiry warnings for the certificates in `told`, which the nodes [report](super::nodes::expiring) themselves.
+pub async fn findings(
     config: &Bundle,
     tls: &ClientTls,
     now: SystemTime,
@@ -66,8 +52,11 @@ pub async fn findings_with_keys(
         }
         Ok(Consenters::Solo) => return vec![Finding::ok(place, "ordered by one node alone (solo)")],
         Err(error) => {
-            let next = "correct it with a config update: ordain config";
-            return vec![Finding::problem(place, format!("its config: {error}"), next)];
+            return vec![Finding::problem(
+                Code::InvalidConfig,
+                place,
+                format!("its config: {error}"),
+            )];
         }
     };
     let authorities = authorities(config);
@@ -86,7 +75,10 @@ pub async fn findings_with_keys(
         .into_iter()
         .flat_map(|looked| looked.findings(can_order))
         .collect();
-    findings.extend(oversized_new_view(config).map(|what| Finding::note(&place, what, NEW_VIEW_ADVICE)));
+    findings.extend(
+        oversized_new_view(config)
+            .map(|what| Finding::new(Severity::Ok, Code::NewViewTooLarge, &place, what)),
+    );
     findings.push(of_quorum(place, good, quorum, consenters.len()));
     findings
 }
@@ -126,12 +118,10 @@ fn of_quorum(place: String, good: usize, quorum: usize, members: usize) -> Findi
         "{good} of {members} consenters can be reached with the right certificate, {quorum} are needed"
     );
     if good < quorum {
-        let next = "repair at least as many of the consenters above as are missing";
-        return Finding::problem(place, what, next);
+        return Finding::problem(Code::QuorumLost, place, what);
     }
     if good == quorum && members > 1 && good < members {
-        let next = "if one more fails, the channel stops: repair the missing ones first";
-        return Finding::warning(place, what, next);
+        return Finding::warning(Code::QuorumAtRisk, place, what);
     }
     Finding::ok(place, what)
 }
@@ -151,7 +141,8 @@ impl ConsenterReport {
         self.findings.retain(|finding| finding.severity != Severity::Ok);
         let next = "correct its entry (ordain config replace-consenter --identity) or its organisation's MSP. If the channel \
                     orders nothing: docs/operating/bft.md#wrong-identities";
-        self.findings.push(Finding::problem(&self.place, what, next));
+        self.findings
+            .push(Finding::problem(Code::ConsenterIdentityMismatch, &self.place, what).with_next(next));
     }
 
     /// The advice for a different key depends on whether the channel can order a config update.
@@ -159,7 +150,7 @@ impl ConsenterReport {
         let mut findings = self.findings;
         if let Some(what) = self.other_key {
             let next = mend_key(&self.address, can_order);
-            findings.push(Finding::problem(self.place, what, next));
+            findings.push(Finding::problem(Code::ConsenterKeyMismatch, self.place, what).with_next(next));
         }
         findings
     }
@@ -205,18 +196,18 @@ async fn look_at(
         Ok(address) => address,
         Err(error) => {
             let next = format!("ordain config replace-consenter {text}");
-            let problem = Finding::problem(place, format!("{error}"), next);
+            let problem = Finding::problem(Code::InvalidConsenter, place, format!("{error}")).with_next(next);
             looked.findings.push(problem);
             return looked;
         }
     };
-    let problems = match dial(&address, tls, authorities).await {
-        Ok(shown) => {
+    let problems = match inspect(&address, tls, authorities).await {
+        Ok((shown, fault)) => {
             if has_pinned_key && is_renewed(consenter, &shown, now) {
                 looked.findings.clear();
             }
             looked.other_key = has_pinned_key.then(|| other_key(consenter, &shown)).flatten();
-            of_shown(&place, &shown)
+            of_shown(&place, &shown, fault)
         }
         Err(error) => vec![unreached(&place, &error)],
     };
@@ -267,7 +258,7 @@ fn in_config(
     for (which, pem) in pems {
         let Ok(parsed) = Certificate::from_pem(pem) else {
             let what = format!("its {which} TLS certificate in the config is not valid");
-            findings.push(Finding::problem(place, what, &rotate));
+            findings.push(Finding::problem(Code::InvalidConsenter, place, what).with_next(&rotate));
             continue;
         };
         if has_warning(&parsed, told) {
@@ -278,12 +269,12 @@ fn in_config(
             // Consenters compare only keys, so a newer certificate for the same key works.
             let what = format!("its {which} TLS certificate in the config has expired: {line}");
             let next = format!("check that the node shows a newer one for the same key, else {rotate}");
-            findings.push(Finding::warning(place, what, next));
+            findings.push(Finding::warning(Code::ConsenterCertificateExpiry, place, what).with_next(next));
         } else if end <= now + EXPIRY_TIME {
             let what = format!("its {which} TLS certificate in the config expires soon: {line}");
             let next =
                 format!("give the node a newer one for the same key (ordain crypto renew), or {rotate}");
-            findings.push(Finding::warning(place, what, next));
+            findings.push(Finding::warning(Code::ConsenterCertificateExpiry, place, what).with_next(next));
         }
     }
     findings
@@ -292,17 +283,11 @@ fn in_config(
 fn unreached(place: &str, error: &DialError) -> Finding {
     match error {
         DialError::Tcp(reason) => Finding::problem(
+            Code::ConsenterUnreachable,
             place,
             format!("cannot be reached from here: {reason}"),
-            "is the orderer running there (its log says why it ended)? Does it listen on that port, and does no firewall \
-             stand between?",
         ),
-        DialError::Tls(_) => Finding::problem(
-            place,
-            error.to_string(),
-            "this must be its TLS listener for other orderers: General.ListenPort with General.TLS.Enabled, or \
-             General.Cluster.ListenPort",
-        ),
+        DialError::Tls(_) => Finding::problem(Code::ConsenterWithoutTls, place, error.to_string()),
     }
 }
 
@@ -320,33 +305,17 @@ fn other_key(consenter: &Consenter, shown: &Shown) -> Option<String> {
     ))
 }
 
-fn of_shown(place: &str, shown: &Shown) -> Vec<Finding> {
+fn of_shown(place: &str, shown: &Shown, fault: Option<Code>) -> Vec<Finding> {
     let mut problems = Vec::new();
-    if let Err(reason) = &shown.verdict {
+    if let (Err(reason), Some(code)) = (&shown.verdict, fault) {
         let what = format!("other orderers refuse its TLS certificate: {reason}");
-        problems.push(Finding::problem(place, what, mend_verdict(reason)));
+        problems.push(Finding::problem(code, place, what));
     }
     if let Err(reason) = &shown.accepted {
         let what = format!("it refuses the client certificate used here: {reason}");
-        let next = "show one that an authority of the channel's orderer organisations has issued, and check that its \
-                    General.Cluster.RootCAs are still theirs";
-        problems.push(Finding::problem(place, what, next));
+        problems.push(Finding::problem(Code::ClientCertificateRejected, place, what));
     }
     problems
-}
-
-fn mend_verdict(reason: &str) -> &'static str {
-    if reason.contains("xpired") {
-        "give the node a newer certificate for the SAME key, and send it SIGHUP: no config update is needed"
-    } else if reason.contains("not valid for") {
-        "issue it a certificate that has that host among its names (SAN), or change the host that the config has for it: \
-         ordain config replace-consenter"
-    } else if reason.contains("authority") {
-        "use a certificate of an authority that the channel trusts, or add the new authority to the channel: \
-         ordain config set-org-msp"
-    } else {
-        "issue the node a new TLS certificate for the same key, usable for servers and clients, and send it SIGHUP"
-    }
 }
 
 /// Algorithm and public key, by which orderers identify each other.

@@ -8,7 +8,8 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`finding`] | findings, and their text |
+//! | `code` | the stable codes of findings, and the advice for each |
+//! | `finding` | findings, and their text |
 //! | [`nodes`] | problems that nodes report, with advice |
 //! | [`channel`] | the consenters of a config, and their certificates |
 //! | `history` | channels that no node serves from their first block on |
@@ -18,10 +19,12 @@
 //! Nothing is changed.
 
 pub mod channel;
+mod code;
 pub mod dial;
-pub mod finding;
+mod finding;
 mod history;
 pub mod nodes;
 pub mod policies;
 
+pub use code::Code;
 pub use finding::{Diagnosis, Finding, Severity};

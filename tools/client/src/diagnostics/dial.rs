@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustls::Error;
 use rustls::pki_types::CertificateDer;
+use rustls::{CertificateError, Error};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
+use super::Code;
 use crate::connection::Address;
 use crate::tls::fault::certificate_fault;
 use crate::tls::{Authorities, ClientTls, ServerInspector, TlsConnection, server_name};
@@ -51,16 +52,42 @@ pub async fn speaks_tls(address: &Address, tls: &ClientTls) -> Option<bool> {
 
 /// Dials `address` as a caller with the certificate of `tls`. `authorities` (DER) are to vouch for the server.
 pub async fn dial(address: &Address, tls: &ClientTls, authorities: &[Vec<u8>]) -> Result<Shown, DialError> {
+    Ok(inspect(address, tls, authorities).await?.0)
+}
+
+/// Like [`dial`], and also classifies the fault of the server's certificate.
+pub(super) async fn inspect(
+    address: &Address,
+    tls: &ClientTls,
+    authorities: &[Vec<u8>],
+) -> Result<(Shown, Option<Code>), DialError> {
     let (seen, shaken) = shake_hands(address, tls, authorities, "h2").await?;
     let accepted = match shaken {
         Ok(stream) => taken(stream).await,
         Err(refusal) => Err(refusal),
     };
-    Ok(Shown {
+    let fault = seen.verdict.as_ref().err().map(fault_code);
+    let shown = Shown {
         certificate: seen.certificate,
-        verdict: seen.verdict,
+        verdict: seen.verdict.map_err(|error| certificate_fault(&error)),
         accepted,
-    })
+    };
+    Ok((shown, fault))
+}
+
+fn fault_code(error: &Error) -> Code {
+    use CertificateError as Fault;
+    match error {
+        Error::InvalidCertificate(Fault::Expired | Fault::ExpiredContext { .. }) => {
+            Code::ServerCertificateExpired
+        }
+        Error::InvalidCertificate(Fault::NotValidForName | Fault::NotValidForNameContext { .. }) => {
+            Code::ServerCertificateWrongHost
+        }
+        // `Other` holds the remaining faults of the certificate chain.
+        Error::InvalidCertificate(Fault::UnknownIssuer | Fault::Other(_)) => Code::ServerCertificateUntrusted,
+        _ => Code::ServerCertificateInvalid,
+    }
 }
 
 /// What the server showed, and the connection or why there is none.
@@ -114,14 +141,14 @@ struct Witness(Mutex<Option<ServerCertificate>>);
 #[derive(Debug)]
 struct ServerCertificate {
     certificate: Vec<u8>,
-    verdict: Result<(), String>,
+    verdict: Result<(), Error>,
 }
 
 impl ServerInspector for Witness {
     fn inspect(&self, certificate: &CertificateDer<'_>, verdict: Result<(), Error>) -> Result<(), Error> {
         *self.0.lock() = Some(ServerCertificate {
             certificate: certificate.to_vec(),
-            verdict: verdict.map_err(|error| certificate_fault(&error)),
+            verdict,
         });
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::finding::Finding;
+use super::{Code, Finding};
 use crate::retention::Retention;
 use crate::status::ClusterStatus;
 
@@ -37,11 +37,14 @@ fn of_channel(name: &str, nodes: &[Retention]) -> Option<Finding> {
     } else {
         "set FileLedger.Archive before blocks are pruned, or keep one node without FileLedger.Retain: docs/operating/retention.md"
     };
-    Some(Finding::warning(
-        format!("channel {name}"),
-        format!("{what}; new peers, Fabric's orderers, agents and ordain backup read it from block 0 on"),
-        next,
-    ))
+    Some(
+        Finding::warning(
+            Code::HistoryIncomplete,
+            format!("channel {name}"),
+            format!("{what}; new peers, Fabric's orderers, agents and ordain backup read it from block 0 on"),
+        )
+        .with_next(next),
+    )
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use configtx::Bundle;
 use prost::Message as _;
 
-use super::finding::Finding;
+use super::{Code, Finding};
 
 /// A small update with a few signatures, and the headers around it.
 const UPDATE_BYTES: usize = 8 << 10;
@@ -18,7 +18,7 @@ pub fn findings(config: &Bundle) -> Vec<Finding> {
             "ordain config set-policy {path} RULE. If nobody can sign that any more, first add an organisation with the \
              id {msp_id}, whose administrator can: whoever adds one has this say"
         );
-        Finding::warning(place, what, next)
+        Finding::warning(Code::UnknownOrganisation, place, what).with_next(next)
     });
     found.chain(of_size_limit(config)).collect()
 }
@@ -34,10 +34,13 @@ fn of_size_limit(config: &Bundle) -> Option<Finding> {
         absolute_bytes_min(config),
     );
     (limit < needed).then(|| {
-        let what = format!("it takes envelopes of {limit} bytes at most, and a config update needs about {needed}");
-        let next = "ordain config set-batch --absolute-bytes. If that is refused for its size, the config can never change again: begin \
-                    a new channel";
-        Finding::warning(format!("channel {}", config.channel_id()), what, next)
+        let what =
+            format!("it takes envelopes of {limit} bytes at most, and a config update needs about {needed}");
+        Finding::warning(
+            Code::SizeLimitTooLow,
+            format!("channel {}", config.channel_id()),
+            what,
+        )
     })
 }
 

@@ -1,0 +1,217 @@
+//! Findings, and all findings together.
+
+use std::cmp::Reverse;
+
+use serde::Serialize;
+
+use super::Code;
+
+/// Severity of a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// No problem.
+    Ok,
+    /// It works now, but will fail.
+    Warning,
+    /// It does not work.
+    Problem,
+}
+
+impl Severity {
+    /// `word` in the colour of this severity, for terminals.
+    fn paint(self, word: &str) -> String {
+        let color = match self {
+            Self::Ok => 32,
+            Self::Warning => 33,
+            Self::Problem => 31,
+        };
+        format!("\x1b[{color}m{word}\x1b[0m")
+    }
+}
+
+/// The result of a check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// Identifies the condition; unlike the texts, it does not change between releases.
+    pub code: Code,
+    /// Its severity.
+    pub severity: Severity,
+    /// The node, channel, file or setting.
+    pub place: String,
+    /// What was found.
+    pub what: String,
+    /// Advice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+impl Finding {
+    /// A finding with the [advice](Code::advice) for its code. With [`Severity::Ok`], advice makes it a note.
+    pub fn new(severity: Severity, code: Code, place: impl Into<String>, what: impl Into<String>) -> Self {
+        Self {
+            next: code.advice().map(str::to_owned),
+            code,
+            severity,
+            place: place.into(),
+            what: what.into(),
+        }
+    }
+
+    /// A successful check.
+    pub fn ok(place: impl Into<String>, what: impl Into<String>) -> Self {
+        Self::new(Severity::Ok, Code::Ok, place, what)
+    }
+
+    /// A warning.
+    pub fn warning(code: Code, place: impl Into<String>, what: impl Into<String>) -> Self {
+        Self::new(Severity::Warning, code, place, what)
+    }
+
+    /// A problem.
+    pub fn problem(code: Code, place: impl Into<String>, what: impl Into<String>) -> Self {
+        Self::new(Severity::Problem, code, place, what)
+    }
+
+    /// Sets advice that depends on the case, such as a command with the node's address.
+    #[must_use]
+    pub fn with_next(mut self, next: impl Into<String>) -> Self {
+        self.next = Some(next.into());
+        self
+    }
+
+    fn line(&self, message: &str, paint: impl Fn(Severity, &str) -> String) -> String {
+        let word = match self.severity {
+            Severity::Ok if self.next.is_some() => "note",
+            Severity::Ok => "ok",
+            Severity::Warning => "warning",
+            Severity::Problem => "PROBLEM",
+        };
+        let (word, blanks) = (paint(self.severity, word), " ".repeat(8 - word.len()));
+        format!("{word}{blanks} {}\n", message.replace('\n', "\n         "))
+    }
+}
+
+/// All findings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Diagnosis {
+    /// In the order of the checks.
+    pub findings: Vec<Finding>,
+}
+
+impl Diagnosis {
+    /// Whether there are neither problems nor warnings.
+    pub fn is_well(&self) -> bool {
+        self.count(Severity::Ok) == self.findings.len()
+    }
+
+    /// The number of findings with this severity.
+    pub fn count(&self, severity: Severity) -> usize {
+        self.findings
+            .iter()
+            .filter(|finding| finding.severity == severity)
+            .count()
+    }
+
+    /// The same with its noun: `2 warnings`.
+    pub fn counted(&self, severity: Severity) -> String {
+        let noun = match severity {
+            Severity::Ok => "passed check",
+            Severity::Warning => "warning",
+            Severity::Problem => "problem",
+        };
+        let count = self.count(severity);
+        format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    }
+
+    /// The findings in the order of the checks, without place and advice.
+    pub fn brief(&self) -> String {
+        self.findings
+            .iter()
+            .map(|finding| finding.line(&finding.what, plain))
+            .collect()
+    }
+
+    /// The findings with advice, problems first, and a summary.
+    pub fn text(&self, colors: bool) -> String {
+        self.painted(if colors { Severity::paint } else { plain })
+    }
+
+    pub(crate) fn painted(&self, paint: impl Fn(Severity, &str) -> String) -> String {
+        let mut findings: Vec<_> = self.findings.iter().collect();
+        findings.sort_by_key(|finding| Reverse(finding.severity));
+        let mut text = String::new();
+        for finding in findings {
+            text += &finding.line(&format!("{}: {}", finding.place, finding.what), &paint);
+            text.extend(finding.next.as_ref().map(|next| format!("   next: {next}\n")));
+        }
+        if self.is_well() {
+            return text + "\nnothing wrong was found\n";
+        }
+        let (problems, warnings) = (self.counted(Severity::Problem), self.counted(Severity::Warning));
+        format!("{text}\n{problems}, {warnings}; begin with the first\n")
+    }
+}
+
+fn plain(_: Severity, word: &str) -> String {
+    word.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_worst_comes_first_with_what_to_do() {
+        let diagnosis = Diagnosis {
+            findings: vec![
+                Finding::ok("clocks", "agree"),
+                Finding::warning(Code::DiskLow, "n1", "the disk is low").with_next("free some space"),
+                Finding::problem(Code::NodeUnreachable, "n2", "does not answer").with_next("start it"),
+            ],
+        };
+        assert!(!diagnosis.is_well());
+        assert_eq!(
+            diagnosis.text(false),
+            "\
+PROBLEM  n2: does not answer
+   next: start it
+warning  n1: the disk is low
+   next: free some space
+ok       clocks: agree
+
+1 problem, 1 warning; begin with the first
+"
+        );
+    }
+
+    #[test]
+    fn colours_change_the_first_word_alone() {
+        let findings = vec![Finding::ok("clocks", "agree")];
+        let text = Diagnosis { findings }.text(true);
+        assert!(
+            text.starts_with("\x1b[32mok\x1b[0m       clocks: agree\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn json_shows_own_and_reported_codes_as_strings() {
+        let code = |code| serde_json::json!(Finding::problem(code, "n1", "fails"))["code"].clone();
+        assert_eq!(code(Code::FileUnreadable), "file_unreadable");
+        assert_eq!(code(Code::Reported("no_leader".to_owned())), "no_leader");
+    }
+
+    #[test]
+    fn where_all_is_well_it_says_so() {
+        let diagnosis = Diagnosis {
+            findings: vec![Finding::ok("clocks", "agree")],
+        };
+        assert!(diagnosis.is_well());
+        assert_eq!(
+            diagnosis.text(false),
+            "ok       clocks: agree\n\nnothing wrong was found\n"
+        );
+    }
+}

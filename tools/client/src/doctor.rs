@@ -1,0 +1,172 @@
+//! The findings of [`diagnostics`] without their codes. [`Finding`] can be built from its fields, so it cannot gain one.
+
+use serde::Serialize;
+
+use crate::diagnostics::{self, Code};
+pub use crate::diagnostics::{Severity, dial};
+
+/// A [`diagnostics::Finding`] without its code.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// Its severity.
+    pub severity: Severity,
+    /// The node, channel, file or setting.
+    pub place: String,
+    /// What was found.
+    pub what: String,
+    /// Advice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+impl Finding {
+    /// A successful check.
+    pub fn ok(place: impl Into<String>, what: impl Into<String>) -> Self {
+        diagnostics::Finding::ok(place, what).into()
+    }
+
+    /// A warning with advice.
+    pub fn warning(place: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self {
+            severity: Severity::Warning,
+            next: Some(next.into()),
+            ..Self::ok(place, what)
+        }
+    }
+
+    /// A problem with advice.
+    pub fn problem(place: impl Into<String>, what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self {
+            severity: Severity::Problem,
+            ..Self::warning(place, what, next)
+        }
+    }
+}
+
+impl From<diagnostics::Finding> for Finding {
+    fn from(finding: diagnostics::Finding) -> Self {
+        let diagnostics::Finding {
+            severity,
+            place,
+            what,
+            next,
+            ..
+        } = finding;
+        Self {
+            severity,
+            place,
+            what,
+            next,
+        }
+    }
+}
+
+fn without_codes(findings: Vec<diagnostics::Finding>) -> Vec<Finding> {
+    findings.into_iter().map(Finding::from).collect()
+}
+
+/// All findings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Diagnosis {
+    /// In the order of the checks.
+    pub findings: Vec<Finding>,
+}
+
+impl Diagnosis {
+    /// Whether there are neither problems nor warnings.
+    pub fn is_well(&self) -> bool {
+        self.findings
+            .iter()
+            .all(|finding| finding.severity == Severity::Ok)
+    }
+
+    /// The findings with advice, problems first, and a summary.
+    pub fn text(&self) -> String {
+        self.painted(|_, word| word.to_owned())
+    }
+
+    /// The same for terminals: `paint` colours the first word of each finding.
+    pub fn painted(&self, paint: impl Fn(Severity, &str) -> String) -> String {
+        // The text does not show codes.
+        let findings = self.findings.iter().map(|finding| diagnostics::Finding {
+            next: finding.next.clone(),
+            ..diagnostics::Finding::new(finding.severity, Code::Ok, &finding.place, &finding.what)
+        });
+        let findings = findings.collect();
+        diagnostics::Diagnosis { findings }.painted(paint)
+    }
+}
+
+/// Findings, and their text.
+pub mod finding {
+    pub use super::{Diagnosis, Finding, Severity};
+}
+
+/// See [`diagnostics::channel`].
+pub mod channel {
+    use std::time::SystemTime;
+
+    use configtx::Bundle;
+
+    use super::{Finding, without_codes};
+    use crate::consenters::RunningNodes;
+    use crate::diagnostics::channel;
+    pub use crate::diagnostics::channel::{authorities, key};
+    use crate::operations::Certificate;
+    use crate::tls::ClientTls;
+
+    /// Connects to all consenters of `config` with the certificate of `tls`, and returns all findings.
+    pub async fn findings(config: &Bundle, tls: &ClientTls, now: SystemTime) -> Vec<Finding> {
+        findings_beyond(config, tls, now, &[]).await
+    }
+
+    /// The same without expiry warnings for the certificates in `told`.
+    pub async fn findings_beyond(
+        config: &Bundle,
+        tls: &ClientTls,
+        now: SystemTime,
+        told: &[&Certificate],
+    ) -> Vec<Finding> {
+        without_codes(channel::findings(config, tls, now, told, &RunningNodes::default()).await)
+    }
+}
+
+/// See [`diagnostics::nodes`].
+pub mod nodes {
+    use super::{Finding, without_codes};
+    use crate::diagnostics::nodes;
+    pub use crate::diagnostics::nodes::{expiring, explain};
+    use crate::operations::Reason;
+    use crate::status::{ChannelStatus, ClusterStatus};
+
+    /// All findings about the nodes.
+    pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
+        without_codes(nodes::findings(status))
+    }
+
+    /// Findings about clocks and versions.
+    pub fn differences(status: &ClusterStatus) -> Vec<Finding> {
+        without_codes(nodes::differences(status))
+    }
+
+    /// The problems of a channel on a node.
+    pub fn of_channel(place: &str, channel: &ChannelStatus) -> Vec<Finding> {
+        without_codes(nodes::of_channel(place, channel))
+    }
+
+    /// A problem if the reason blocks, else a warning.
+    pub fn of_reason(place: &str, reason: &Reason) -> Finding {
+        nodes::of_reason(place, reason).into()
+    }
+}
+
+/// See [`diagnostics::policies`].
+pub mod policies {
+    use crate::diagnostics::policies;
+    pub use crate::diagnostics::policies::absolute_bytes_min;
+
+    /// Findings about the policies and the size limit of `config`.
+    pub fn findings(config: &configtx::Bundle) -> Vec<super::Finding> {
+        super::without_codes(policies::findings(config))
+    }
+}
