@@ -3,6 +3,7 @@
 //! Decodes them and makes the checks that need no other config, certificate or clock; the others belong to the
 //! consenter. Source: `docs/spec/rules.md` §8.3 and §8.4.
 
+use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use prost::Message;
@@ -19,6 +20,26 @@ pub const SOLO: &str = "solo";
 pub const ETCDRAFT: &str = "etcdraft";
 /// Consensus type of BFT channels.
 pub const BFT: &str = "BFT";
+
+/// The consensus types beside [`BFT`] whose blocks carry the signatures of a quorum.
+static QUORUM_TYPES: RwLock<Vec<&str>> = RwLock::new(Vec::new());
+
+/// Declares, for this process, that a quorum of the listed consenters signs each block of the consensus type `kind`. Registering
+/// a consenter does this in a node; a client calls it before it reads such a channel.
+pub fn declare_signature_quorum(kind: &'static str) {
+    QUORUM_TYPES
+        .write()
+        .unwrap_or_else(PoisonError::into_inner)
+        .push(kind);
+}
+
+pub(crate) fn has_signature_quorum(kind: &str) -> bool {
+    kind == BFT
+        || QUORUM_TYPES
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&kind)
+}
 
 /// The Raft tick interval used when the configured one is unusable. Genesis tools write the same value.
 pub const TICK_INTERVAL_DEFAULT: Duration = Duration::from_millis(500);

@@ -10,7 +10,7 @@ use protos::wire::common::{Capabilities, Consenter, Orderers};
 use protos::wire::orderer::{self, BatchTimeout, ChannelRestrictions, KafkaBrokers};
 
 use crate::capability::{ChannelCapabilities, OrdererCapabilities};
-use crate::consensus_metadata::BFT;
+use crate::consensus_metadata::{BFT, has_signature_quorum};
 use crate::duration::GoDuration;
 use crate::keys;
 use crate::organization::{Msps, OrdererOrg};
@@ -78,7 +78,13 @@ impl fmt::Display for ConsensusState {
 }
 
 impl OrdererConfig {
-    /// Whether a quorum of the consenters verifies and signs each block.
+    /// Whether a quorum of the listed consenters signs each block: under BFT, and under each type that
+    /// [declares](crate::consensus_metadata::declare_signature_quorum) it.
+    pub fn has_signature_quorum(&self) -> bool {
+        has_signature_quorum(&self.consensus_type.kind)
+    }
+
+    /// Whether the consensus type is Fabric's `BFT`, with its options and its rules for consenter entries.
     pub fn is_bft(&self) -> bool {
         self.consensus_type.kind == BFT
     }

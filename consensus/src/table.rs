@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use configtx::Bundle;
-use configtx::consensus_metadata::{BFT, ETCDRAFT};
+use configtx::consensus_metadata::{BFT, ETCDRAFT, declare_signature_quorum};
 
 use crate::bft::{BftConsenter, BftValidator};
 use crate::consenter::{Consenter, ConsenterMetadata, MetadataValidator, NotAvailable};
@@ -54,6 +54,9 @@ pub fn register_consenter(name: &'static str, known: ConsenterType) -> Result<()
     let mut types = registered();
     if [SOLO, ETCDRAFT, BFT].contains(&name) || types.contains_key(name) {
         return Err(NameTaken { name });
+    }
+    if known.membership.requirements().signature_quorum {
+        declare_signature_quorum(name);
     }
     types.insert(name, known);
     Ok(())

@@ -116,9 +116,9 @@ pub fn verify_signatures(block: &Block, bundle: &Bundle) -> Result<(), BlockVeri
 
 /// Like [`verify_signatures`], but also returns slot 0 with only the signatures that count.
 pub(crate) fn proving_signatures(block: &Block, bundle: &Bundle) -> Result<Metadata, BlockVerifyError> {
-    // Signers may be identified by consenter ID only if the capabilities allow it, or on a BFT channel, whose blocks
+    // Signers may be identified by consenter ID only if the capabilities allow it, or under a signature quorum, whose blocks
     // use no other form.
-    let by_number = bundle.capabilities().v3() || bundle.orderer().is_bft();
+    let by_number = bundle.capabilities().v3() || bundle.orderer().has_signature_quorum();
     let consenters = by_number.then_some(&bundle.orderer().consenters[..]);
     signatures::proof(block, bundle, consenters)
 }
@@ -126,7 +126,7 @@ pub(crate) fn proving_signatures(block: &Block, bundle: &Bundle) -> Result<Metad
 /// Checks the signatures of a config block at any height after `bundle`. If the channel has since migrated to BFT, the
 /// signers are the consenters listed in the block, and they must still satisfy the policy of `bundle`.
 pub fn verify_later_config(block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
-    match listed_consenters(block).filter(|_| !bundle.orderer().is_bft()) {
+    match listed_consenters(block).filter(|_| !bundle.orderer().has_signature_quorum()) {
         Some(consenters) => signatures::proof(block, bundle, Some(&consenters)).map(drop),
         None => verify_signatures(block, bundle),
     }
@@ -149,17 +149,17 @@ fn listed_consenters(block: &Block) -> Option<Vec<Consenter>> {
     )
 }
 
-/// The form in which a verified block is stored: slot 0 is `proof`. With `is_bft` the other slots, which no signature covers, are
+/// The form in which a verified block is stored: slot 0 is `proof`. With `has_quorum` the other slots, which no signature covers, are
 /// rebuilt too. A block without such additions keeps its bytes.
 pub(crate) fn without_additions(
     received: &SealedBlock,
     mut block: Block,
     proof: Metadata,
-    is_bft: bool,
+    has_quorum: bool,
 ) -> Result<SealedBlock, block::SealError> {
     let slots = block.metadata.clone();
     match block::last_config(&block) {
-        Ok(last_config) if is_bft => {
+        Ok(last_config) if has_quorum => {
             block.metadata = None;
             block::set_signatures(&mut block, last_config, proof.value, proof.signatures);
         }
@@ -171,7 +171,7 @@ pub(crate) fn without_additions(
             }
         }
     }
-    let is_padded = is_bft && block.encoded_len() != received.bytes().len();
+    let is_padded = has_quorum && block.encoded_len() != received.bytes().len();
     if block.metadata == slots && !is_padded {
         return Ok(received.clone());
     }

@@ -255,9 +255,10 @@ impl ChainVerifier {
         self.config.as_ref().map(|config| &config.bundle)
     }
 
-    /// Whether the next block needs the signatures of a BFT quorum.
+    /// Whether the next block needs the [signatures of a quorum](crate::OrdererConfig::has_signature_quorum).
     pub fn is_bft(&self) -> bool {
-        self.bundle().is_some_and(|bundle| bundle.orderer().is_bft())
+        self.bundle()
+            .is_some_and(|bundle| bundle.orderer().has_signature_quorum())
     }
 
     /// Number and header hash of the last block. `None` at the start and after a gap.

@@ -272,4 +272,6 @@ fn registered_type_gets_the_rules_that_it_declares() {
     assert!(matches!(refused, ProcessError::Kind { found: 0, consensus } if consensus == "strict"));
     assert!(Requirements::for_config(strict.bundle()).signature_quorum);
     assert!(!Requirements::for_config(lenient.bundle()).signature_quorum);
+    assert!(strict.bundle().orderer().has_signature_quorum());
+    assert!(!lenient.bundle().orderer().has_signature_quorum());
 }

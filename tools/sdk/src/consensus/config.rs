@@ -59,7 +59,7 @@ impl ChannelConfig {
     /// `bundle` is `None` if the orderer has no readable config.
     pub(super) fn new(number: BlockNumber, bundle: Option<&Bundle>, trust: Trust) -> Self {
         let orderer = bundle.map(Bundle::orderer);
-        let consensus = match orderer.filter(|orderer| orderer.is_bft()) {
+        let consensus = match orderer.filter(|orderer| orderer.has_signature_quorum()) {
             Some(orderer) => Consensus::Bft {
                 consenters: orderer.consenters.len(),
             },
@@ -129,7 +129,10 @@ impl Channel {
             };
             let block = self.block(&connection, seek).await?.decode().ok();
             let bundle = block.and_then(|block| Bundle::from_block(&block).ok());
-            if !bundle.as_ref().is_some_and(|bundle| bundle.orderer().is_bft()) {
+            if !bundle
+                .as_ref()
+                .is_some_and(|bundle| bundle.orderer().has_signature_quorum())
+            {
                 return Ok(ChannelConfig::new(number, bundle.as_ref(), Trust::default()));
             }
             self.agreed_genesis().await?
