@@ -38,7 +38,7 @@ pub enum MaintenanceError {
         from: ConsensusState,
         to: ConsensusState,
         /// The additional element that the update writes.
-        found: String,
+        found: WriteSetError,
     },
     /// Type or metadata changes together with the state.
     #[error("ConsensusType.{what} may not change in the update that changes ConsensusType.State")]
@@ -92,6 +92,27 @@ pub enum MaintenanceError {
     NotOrdered { new: String, reason: String },
 }
 
+/// Why the write set of an update is not exactly the consensus type.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WriteSetError {
+    #[error("the write set is empty")]
+    Empty,
+    #[error("it writes value /{ROOT}/{0}")]
+    ChannelValue(String),
+    #[error("it writes group /{ROOT}/{0}")]
+    ChannelGroup(String),
+    #[error("it does not write that value")]
+    NoConsensusType,
+    #[error(
+        "config update contains changes to groups within the Orderer group: it writes /{ROOT}/{ORDERER}/{0}"
+    )]
+    OrdererGroup(String),
+    #[error(
+        "config update contain more then just the ConsensusType value in the Orderer group: it writes /{ROOT}/{ORDERER}/{0}"
+    )]
+    OrdererValue(String),
+}
+
 /// Checks the transition from the current config `old` to `new`, which results from `update`.
 pub fn check(old: &Bundle, new: &Bundle, update: &Update) -> Result<(), MaintenanceError> {
     let (before, after) = (&old.orderer().consensus_type, &new.orderer().consensus_type);
@@ -128,30 +149,25 @@ fn check_without_maintenance(old: &OrdererConfig, new: &OrdererConfig) -> Result
 }
 
 /// Checks every element of the write set, changed or not. The error names the disallowed element.
-fn check_alone(update: &Update) -> Result<(), String> {
+fn check_alone(update: &Update) -> Result<(), WriteSetError> {
     let root = format!("/{ROOT}");
-    let channel = written_members(update, &root).ok_or("the write set is empty")?;
+    let channel = written_members(update, &root).ok_or(WriteSetError::Empty)?;
     if let Some(value) = channel.values.first() {
-        return Err(format!("it writes value {root}/{value}"));
+        return Err(WriteSetError::ChannelValue(value.clone()));
     }
     if let Some(group) = channel.groups.iter().find(|group| *group != ORDERER) {
-        return Err(format!("it writes group {root}/{group}"));
+        return Err(WriteSetError::ChannelGroup(group.clone()));
     }
     let path = format!("{root}/{ORDERER}");
-    let orderer = written_members(update, &path).ok_or("it does not write that value")?;
+    let orderer = written_members(update, &path).ok_or(WriteSetError::NoConsensusType)?;
     if let Some(group) = orderer.groups.first() {
-        return Err(format!(
-            "config update contains changes to groups within the Orderer group: it writes {path}/{group}"
-        ));
+        return Err(WriteSetError::OrdererGroup(group.clone()));
     }
     if let Some(value) = orderer.values.iter().find(|value| *value != CONSENSUS_TYPE) {
-        return Err(format!(
-            "config update contain more then just the ConsensusType value in the Orderer group: it writes \
-             {path}/{value}"
-        ));
+        return Err(WriteSetError::OrdererValue(value.clone()));
     }
     if orderer.values.is_empty() {
-        return Err("it does not write that value".to_owned());
+        return Err(WriteSetError::NoConsensusType);
     }
     Ok(())
 }

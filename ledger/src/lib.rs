@@ -62,8 +62,8 @@ mod spare;
 
 pub use cursor::{Cursor, SeekStatus, Step};
 pub use factory::{
-    ChainImport, FactoryError, ImportError, IndexState, LedgerFactory, LedgerOptions, OpenError, RemovalHook,
-    RemoveError,
+    ChainImport, FactoryError, HookError, ImportError, IndexState, LedgerFactory, LedgerOptions, OpenError,
+    RemovalHook, RemoveError,
 };
 pub use inspect::{DamagedPart, InspectedRecord, Inspection};
 pub use notify::{DamageWatcher, HeightWatcher, UnreadableBlock};

@@ -19,7 +19,7 @@
 //! | [`multichannel`] | Manager, channels, what a channel lends to its chain |
 //! | [`cluster`] | the other orderers: messages, and blocks that the node lacks |
 //! | [`processor`] | what an envelope must be before it is ordered |
-//! | [`codec`], [`tls`], [`telemetry`], [`tasks`], [`metrics`], [`loggers`], [`config`] | what all of them use |
+//! | [`cause`], [`codec`], [`tls`], [`telemetry`], [`tasks`], [`metrics`], [`loggers`], [`config`] | what all of them use |
 //!
 //! Kept here: what was acknowledged is never lost, and one bad channel never takes the process down.
 //!
@@ -29,6 +29,7 @@
 #![warn(clippy::self_named_module_files)]
 
 pub mod api;
+pub mod cause;
 pub mod cluster;
 pub mod codec;
 mod command_line;

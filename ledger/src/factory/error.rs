@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use protos::ChannelId;
 
+use super::HookError;
 use crate::segment::FolderFault;
 use crate::segment::recover::Damage;
 use crate::store::StoreError;
@@ -76,6 +77,6 @@ pub enum RemoveError {
     #[error("removing channel {channel}: {source}")]
     Disk { channel: ChannelId, source: io::Error },
     /// Other data about it was not deleted; the removal continues with the next call or start.
-    #[error("removing channel {channel}: {reason}")]
-    Hook { channel: ChannelId, reason: String },
+    #[error("removing channel {channel}: {source}")]
+    Hook { channel: ChannelId, source: HookError },
 }

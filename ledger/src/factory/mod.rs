@@ -23,7 +23,7 @@ use protos::ChannelId;
 
 use crate::disk::{Directory, EntryKind, LockGuard, RealDisk};
 use crate::foreign;
-use crate::index::{Index, MemoryIndex, SledIndex};
+use crate::index::{Index, IndexError, MemoryIndex, SledIndex};
 use crate::reader::{BlockReader, Shared};
 use crate::segment;
 use crate::segment::recover::Damage;
@@ -43,13 +43,10 @@ pub const OLDER_INDEX: &str = "index";
 const PENDING: &str = "pendingops";
 const PENDING_REMOVE: &str = "remove";
 
-/// Deletes data about a channel outside of its ledger when the channel is removed. The error is a text.
-pub type RemovalHook<'a> = &'a dyn Fn(&ChannelId) -> Result<(), String>;
-
-#[expect(clippy::unnecessary_wraps, reason = "it stands for one that may fail")]
-fn no_hook(_channel: &ChannelId) -> Result<(), String> {
-    Ok(())
-}
+/// The error of a [`RemovalHook`].
+pub type HookError = Box<dyn std::error::Error + Send + Sync>;
+/// Deletes data about a channel outside of its ledger when the channel is removed.
+pub type RemovalHook<'a> = &'a dyn Fn(&ChannelId) -> Result<(), HookError>;
 
 /// Where and how a node stores its chains.
 #[derive(Clone, Debug)]
@@ -139,7 +136,7 @@ impl LedgerFactory {
     /// - [`FactoryError::Foreign`]: it is one of the reference implementation. Nothing was changed.
     /// - [`FactoryError::Disk`]: as the operating system says.
     pub fn open(options: LedgerOptions) -> Result<Self, FactoryError> {
-        Self::open_with(options, &no_hook)
+        Self::open_with(options, &|_| Ok(()))
     }
 
     /// Like [`open`](Self::open); `hook` is called for each channel whose removal is finished, see
@@ -167,7 +164,7 @@ impl LedgerFactory {
         options: LedgerOptions,
     ) -> Result<Self, FactoryError> {
         let lock = take_lock(&**root)?;
-        Self::with_lock(root, index, IndexState::Opened, options, lock, &no_hook)
+        Self::with_lock(root, index, IndexState::Opened, options, lock, &|_| Ok(()))
     }
 
     fn with_lock(
@@ -298,7 +295,7 @@ impl LedgerFactory {
     /// A marker is made first: once it is there, a crash or an error only delays the removal until the next
     /// call or the next start.
     pub fn remove(&self, channel: &ChannelId) -> Result<(), RemoveError> {
-        self.remove_with(channel, &no_hook)
+        self.remove_with(channel, &|_| Ok(()))
     }
 
     /// Like [`remove`](Self::remove); `hook` deletes other data about the channel. It is called once the
@@ -348,9 +345,9 @@ impl LedgerFactory {
     /// Everything after the marker; each step may be done twice.
     fn finish_removal(&self, channel: &ChannelId, hook: RemovalHook<'_>) -> Result<(), RemoveError> {
         self.refuse_foreign(channel)?;
-        hook(channel).map_err(|reason| RemoveError::Hook {
+        hook(channel).map_err(|source| RemoveError::Hook {
             channel: channel.clone(),
-            reason,
+            source,
         })?;
         // What a damaged index keeps is forgotten when the channel begins anew.
         let _ = self.index.forget(channel);
@@ -465,7 +462,7 @@ fn open_index(location: &Path) -> (Arc<dyn Index>, IndexState) {
     let open = || SledIndex::open_beside(&path, location.join(OLDER_INDEX));
     let first = match open() {
         Ok(index) => return (Arc::new(index), IndexState::Opened),
-        Err(error) if error.is_in_use() => return in_memory(&error),
+        Err(error @ IndexError::InUse(_)) => return in_memory(&error),
         Err(error) => error.to_string(),
     };
     if let Err(error) = std::fs::remove_dir_all(&path).and_then(|()| RealDisk::open(&path)) {

@@ -30,31 +30,19 @@ pub const STRIDE_BLOCKS: u64 = 64;
 
 /// The index failed. Blocks can be found without it.
 #[derive(Debug, thiserror::Error)]
-#[error("block index: {reason}")]
-pub struct IndexError {
-    reason: String,
-    in_use: bool,
-    outdated: bool,
-}
-
-impl IndexError {
-    fn new(reason: &(impl ToString + ?Sized)) -> Self {
-        Self {
-            reason: reason.to_string(),
-            in_use: false,
-            outdated: false,
-        }
-    }
-
-    /// True if another process has the index open.
-    pub fn is_in_use(&self) -> bool {
-        self.in_use
-    }
-
-    /// True when an earlier version of the program has used the data folder since, so that what the index says may not hold.
-    pub fn is_outdated(&self) -> bool {
-        self.outdated
-    }
+pub enum IndexError {
+    /// Another process has the index open.
+    #[error("block index: {0}")]
+    InUse(#[source] sled::Error),
+    /// The entries may be stale.
+    #[error("block index: an earlier version has used the data folder since")]
+    Outdated,
+    #[error("block index: {0}")]
+    Corrupt(&'static str),
+    #[error("block index: {0}")]
+    Database(#[source] sled::Error),
+    #[error("block index: {0}")]
+    Disk(#[from] std::io::Error),
 }
 
 /// A block and its location.

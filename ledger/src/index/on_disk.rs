@@ -23,9 +23,10 @@ const LOCATION_BYTES: usize = 24;
 
 impl From<sled::Error> for IndexError {
     fn from(error: sled::Error) -> Self {
-        Self {
-            in_use: is_locked(&error),
-            ..Self::new(&error)
+        if is_locked(&error) {
+            Self::InUse(error)
+        } else {
+            Self::Database(error)
         }
     }
 }
@@ -57,7 +58,7 @@ impl SledIndex {
             .flush_every_ms(None);
         let database = guarded(|| open_when_free(&config))?;
         if existed && !database.was_recovered() {
-            return Err(IndexError::new("nothing in it can be read"));
+            return Err(IndexError::Corrupt("nothing in it can be read"));
         }
         Ok(Self {
             database,
@@ -78,10 +79,7 @@ impl SledIndex {
             None => index.remember_older()?,
             Some(known) if *known == *index.look_at_older() => {}
             Some(_) => {
-                return Err(IndexError {
-                    outdated: true,
-                    ..IndexError::new("an earlier version has used the data folder since")
-                });
+                return Err(IndexError::Outdated);
             }
         }
         Ok(index)
@@ -120,7 +118,7 @@ fn open_when_free(config: &sled::Config) -> sled::Result<sled::Db> {
 fn guarded<T>(run: impl FnOnce() -> sled::Result<T>) -> Result<T, IndexError> {
     match catch_unwind(AssertUnwindSafe(run)) {
         Ok(result) => Ok(result?),
-        Err(_) => Err(IndexError::new("the database failed")),
+        Err(_) => Err(IndexError::Corrupt("the database failed")),
     }
 }
 
@@ -168,7 +166,7 @@ impl Index for SledIndex {
         match &self.older {
             None => self.flush(),
             Some(older) => {
-                older::remove(older).map_err(|error| IndexError::new(&error))?;
+                older::remove(older)?;
                 self.remember_older()
             }
         }
@@ -190,7 +188,7 @@ fn encode(location: &RecordLocation) -> [u8; LOCATION_BYTES] {
 }
 
 fn decode(key: &[u8], value: &[u8]) -> Result<Entry, IndexError> {
-    let number = <[u8; 8]>::try_from(key).map_err(|_| IndexError::new("a key is not a block number"))?;
+    let number = <[u8; 8]>::try_from(key).map_err(|_| IndexError::Corrupt("a key is not a block number"))?;
     Ok((BlockNumber(u64::from_be_bytes(number)), decode_location(value)?))
 }
 
@@ -202,6 +200,6 @@ fn decode_location(bytes: &[u8]) -> Result<RecordLocation, IndexError> {
             offset: u64::from_be_bytes(*offset),
             len: u64::from_be_bytes(*len),
         }),
-        _ => Err(IndexError::new("a value is not a record location")),
+        _ => Err(IndexError::Corrupt("a value is not a record location")),
     }
 }

@@ -116,7 +116,10 @@ fn an_index_counts_for_nothing_once_an_earlier_version_has_written_its_own() {
     assert_eq!(index.height(&channel()).unwrap(), Height(100));
     drop(index);
     std::fs::write(older.join("db"), b"ENTRIES").unwrap();
-    assert!(SledIndex::open_beside(&ours, older).unwrap_err().is_outdated());
+    assert!(matches!(
+        SledIndex::open_beside(&ours, older),
+        Err(IndexError::Outdated)
+    ));
 }
 
 #[test]

@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 
 use super::client_tls::{ClientTls, PinnedKeyVerifier, ServerCheck};
 use super::tls_key::TlsKey;
+use crate::cause::{Cause, cause};
 
 /// Streams that may be opened before the peer's HTTP/2 settings are known. This node accepts 1024 on a connection.
 const STREAMS_BEFORE_SETTINGS: usize = 1024;
@@ -62,8 +63,8 @@ pub(super) enum DialError {
         presented: String,
         source: io::Error,
     },
-    #[error("cannot verify {target}: {reason}")]
-    Unverifiable { target: Target, reason: String },
+    #[error("cannot verify {target}: {source}")]
+    Unverifiable { target: Target, source: Cause },
     #[error("no HTTP/2 with {target}: {source}")]
     Http { target: Target, source: h2::Error },
     #[error("no answer from {target} within {within:?}")]
@@ -93,14 +94,14 @@ pub(super) async fn dial(
 }
 
 async fn connect(target: &Target, tls: &ClientTls, bounds: Bounds) -> Result<NewConnection, DialError> {
-    let unverifiable = |reason: String| DialError::Unverifiable {
+    let unverifiable = |source| DialError::Unverifiable {
         target: target.clone(),
-        reason,
+        source,
     };
-    let name = server_name(&target.host).map_err(|error| unverifiable(error.to_string()))?;
+    let name = server_name(&target.host).map_err(|error| unverifiable(cause(error)))?;
     let (config, presented) = tls
         .expecting(&target.server)
-        .map_err(|error| unverifiable(error.to_string()))?;
+        .map_err(|error| unverifiable(cause(error)))?;
     let tcp = TcpStream::connect((target.host.as_str(), target.port))
         .await
         .and_then(|stream| prepare(&stream, bounds).map(|()| stream))

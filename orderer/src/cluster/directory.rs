@@ -16,6 +16,27 @@ use super::tls_key::TlsKey;
 /// A peer that opens streams for hundreds of channels counts as alive once within this time.
 const LIVENESS_DEBOUNCE: Duration = Duration::from_millis(50);
 
+/// Why the first message of a stream does not authenticate its sender.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AuthError {
+    #[error(transparent)]
+    Decode(#[from] prost::DecodeError),
+    #[error("the first message is no NodeAuthRequest")]
+    NoRequest,
+    #[error("the channel is not ordered here")]
+    UnknownChannel,
+    #[error("it is no BFT channel")]
+    NotBft,
+    #[error("it calls consenter {to}, and this node is consenter {own}")]
+    OtherCallee { to: ConsenterId, own: ConsenterId },
+    #[error("the channel has no other consenter {0}")]
+    UnknownCaller(ConsenterId),
+    #[error("the request of consenter {0} was made for another TLS session")]
+    OtherSession(ConsenterId),
+    #[error("consenter {0} has another enrolment key in the channel config")]
+    OtherKey(ConsenterId),
+}
+
 /// The peers of all channels, by the keys that prove who they are.
 #[derive(Debug, Default)]
 pub(super) struct Directory {
@@ -83,27 +104,24 @@ impl Directory {
         Ok((channel.clone(), caller.id))
     }
 
-    /// The enrolment key of consenter `from` of `channel`, who calls this node as consenter `to`. The error says why there
-    /// is none.
+    /// The enrolment key of consenter `from` of `channel`, who calls this node as consenter `to`.
     pub(super) fn enrolment_key(
         &self,
         channel: &str,
         from: ConsenterId,
         to: ConsenterId,
-    ) -> Result<Arc<PublicKey>, String> {
+    ) -> Result<Arc<PublicKey>, AuthError> {
         let channels = self.channels.read();
-        let callers = channels.get(channel).ok_or("the channel is not ordered here")?;
-        let own = callers.own.ok_or("it is no BFT channel")?;
+        let callers = channels.get(channel).ok_or(AuthError::UnknownChannel)?;
+        let own = callers.own.ok_or(AuthError::NotBft)?;
         if own != to {
-            return Err(format!(
-                "it calls consenter {to}, and this node is consenter {own}"
-            ));
+            return Err(AuthError::OtherCallee { to, own });
         }
         let key = callers.peers.keys().find_map(|key| match key {
             CallerKey::Enrolment(id, key) if *id == from => Some(Arc::clone(key)),
             _ => None,
         });
-        key.ok_or_else(|| format!("the channel has no other consenter {from}"))
+        key.ok_or(AuthError::UnknownCaller(from))
     }
 
     /// The consenters of `channel` with their keys, for the log.

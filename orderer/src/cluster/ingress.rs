@@ -179,7 +179,8 @@ impl Step {
         };
         let directory = &self.cluster.directory;
         let proven = node_auth::authenticate(first.unwrap_or_default(), peer.session.as_ref(), directory);
-        let (channel, key) = proven.map_err(|why| self.refuse(Refusal::access_denied(&why), &origin))?;
+        let (channel, key) =
+            proven.map_err(|why| self.refuse(Refusal::access_denied(&why.to_string()), &origin))?;
         directory.heard_of(&key, Instant::now());
         peer.window.widen();
         messages.set_budget(self.budget_of(&key));

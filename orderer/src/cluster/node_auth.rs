@@ -15,7 +15,7 @@ use protos::wire::orderer::{ClusterNodeServiceStepRequest, NodeAuthRequest};
 use protos::{ChannelId, ConsenterId};
 use sdk::tls::TlsSession;
 
-use super::directory::{CallerKey, Directory};
+use super::directory::{AuthError, CallerKey, Directory};
 use crate::codec;
 
 /// Label of the keying material.
@@ -53,29 +53,24 @@ impl NodeIdentity {
     }
 }
 
-/// The channel that `first`, the first message of a stream, is for, and who has sent it. The error says why it proves
-/// nothing.
+/// The channel that `first`, the first message of a stream, is for, and who has sent it.
 pub(super) fn authenticate(
     first: Bytes,
     session: Option<&TlsSession>,
     directory: &Directory,
-) -> Result<(String, CallerKey), String> {
-    let message = ClusterNodeServiceStepRequest::decode(first).map_err(|error| error.to_string())?;
+) -> Result<(String, CallerKey), AuthError> {
+    let message = ClusterNodeServiceStepRequest::decode(first)?;
     let Some(Payload::NodeAuthrequest(request)) = message.payload else {
-        return Err("the first message is no NodeAuthRequest".to_owned());
+        return Err(AuthError::NoRequest);
     };
     let (from, to) = (ConsenterId(request.from_id), ConsenterId(request.to_id));
     let key = directory.enrolment_key(&request.channel, from, to)?;
     let binding = session.and_then(|session| session.keying_material(LABEL, &exporter_context(&request)));
     if binding.is_none_or(|binding| request.session_binding != binding[..]) {
-        return Err(format!(
-            "the request of consenter {from} was made for another TLS session"
-        ));
+        return Err(AuthError::OtherSession(from));
     }
     if !key.verify(HashFamily::Sha2, &signed_bytes(&request), &request.signature) {
-        return Err(format!(
-            "consenter {from} has another enrolment key in the channel config"
-        ));
+        return Err(AuthError::OtherKey(from));
     }
     Ok((request.channel, CallerKey::Enrolment(from, key)))
 }

@@ -13,14 +13,14 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TlsKey(Arc<[u8]>);
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum TlsKeyError {
     /// The text has no PEM certificate.
     #[error("not a PEM certificate: {0}")]
-    Pem(String),
+    Pem(#[from] pem::Error),
     /// The bytes are no certificate.
     #[error("not an X.509 certificate: {0}")]
-    Certificate(String),
+    Certificate(#[from] x509_parser::nom::Err<x509_parser::error::X509Error>),
 }
 
 impl TlsKey {
@@ -78,11 +78,9 @@ pub(super) fn valid_until(certificate: &[u8]) -> Option<i64> {
 }
 
 fn der_of_pem(text: &[u8]) -> Result<CertificateDer<'static>, TlsKeyError> {
-    CertificateDer::from_pem_slice(text).map_err(|error: pem::Error| TlsKeyError::Pem(error.to_string()))
+    Ok(CertificateDer::from_pem_slice(text)?)
 }
 
 fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, TlsKeyError> {
-    X509Certificate::from_der(certificate)
-        .map(|(_, parsed)| parsed)
-        .map_err(|error| TlsKeyError::Certificate(error.to_string()))
+    Ok(X509Certificate::from_der(certificate)?.1)
 }

@@ -14,7 +14,9 @@ use crate::cluster::catchup::Appender;
 use crate::cluster::catchup::holder::BlockRange;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::recent::RecentBlocks;
-use crate::cluster::onboarding::{FollowerEnd, FollowerState, FollowerStatus, Gap, Host, JoinBlock};
+use crate::cluster::onboarding::{
+    FetchError, FollowerEnd, FollowerState, FollowerStatus, Gap, Host, JoinBlock,
+};
 
 /// Connects channels to the other orderers.
 pub trait ClusterServices: Send + Sync {
@@ -48,10 +50,9 @@ pub trait ClusterServices: Send + Sync {
     /// Fetches blocks for the channel of `appender`.
     fn block_source(&self, appender: Arc<dyn Appender>) -> Arc<dyn BlockSource>;
 
-    /// Fetches blocks that this node has lost. Must be called within a `tokio` runtime. The error says why nobody has sent
-    /// them.
-    fn fetch_gap(&self, _gap: Gap) -> BoxFuture<'static, Result<(), String>> {
-        async { Err("there is no other orderer to ask".to_owned()) }.boxed()
+    /// Fetches blocks that this node has lost. Must be called within a `tokio` runtime.
+    fn fetch_gap(&self, _gap: Gap) -> BoxFuture<'static, Result<(), FetchError>> {
+        async { Err(FetchError::NoOthers) }.boxed()
     }
 
     /// The address of another orderer that serves these blocks.
@@ -59,13 +60,13 @@ pub trait ClusterServices: Send + Sync {
         async { None }.boxed()
     }
 
-    /// Fetches and proves what a ledger needs to begin at `at`, or else at the newest block. The error says why nothing is proven.
+    /// Fetches and proves what a ledger needs to begin at `at`, or else at the newest block.
     fn fetch_recent(
         &self,
         _join: JoinBlock,
         _at: Option<Anchor>,
-    ) -> BoxFuture<'static, Result<RecentBlocks, String>> {
-        async { Err("there is no other orderer to ask".to_owned()) }.boxed()
+    ) -> BoxFuture<'static, Result<RecentBlocks, FetchError>> {
+        async { Err(FetchError::NoOthers) }.boxed()
     }
 
     /// Starts a follower. Must be called within a `tokio` runtime, which then runs it.

@@ -61,15 +61,18 @@ impl NodeConsenters {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("the raft log cannot be opened: {0}")]
+pub struct OpenLogError(#[from] LogError);
+
 /// Logs of the consenters of a stopped node, by consensus type.
 #[derive(Default)]
 pub struct StoppedLogs(BTreeMap<&'static str, Box<dyn StoppedLog>>);
 
 impl StoppedLogs {
     /// Opens the logs, or creates them.
-    pub fn open(config: &Config) -> Result<Self, String> {
-        let log = EngineLog::open(&config.consensus.wal_dir, &config.consensus.snap_dir);
-        let log = log.map_err(|error| format!("the raft log cannot be opened: {error}"))?;
+    pub fn open(config: &Config) -> Result<Self, OpenLogError> {
+        let log = EngineLog::open(&config.consensus.wal_dir, &config.consensus.snap_dir)?;
         Ok(Self::new(Some(Ok(log))))
     }
 

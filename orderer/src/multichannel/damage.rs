@@ -9,6 +9,8 @@ use parking_lot::{Condvar, Mutex};
 use protos::BlockNumber;
 use tokio::sync::watch;
 
+use super::error::RepairError;
+
 /// Most blocks that are remembered. A repair finds the others of their files by itself.
 const BLOCKS_MAX: usize = 64;
 /// How long a reader waits for a block.
@@ -48,7 +50,7 @@ struct State {
     /// How often a repair has failed.
     failures: u64,
     /// Why the last one did.
-    trouble: Option<String>,
+    last_error: Option<Arc<RepairError>>,
     /// Which block that was.
     failed: Option<BlockNumber>,
 }
@@ -85,8 +87,8 @@ impl DamagedBlocks {
     }
 
     /// Why the last repair has failed.
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.state.borrow().trouble.clone()
+    pub(super) fn last_error(&self) -> Option<String> {
+        self.state.borrow().last_error.as_ref().map(ToString::to_string)
     }
 
     /// The blocks from `first` on and before `end` can be read again.
@@ -95,42 +97,40 @@ impl DamagedBlocks {
             state.blocks.retain(|number, _| !(first..end).contains(number));
             state.failed = None;
             if state.blocks.is_empty() {
-                state.trouble = None;
+                state.last_error = None;
             }
         });
     }
 
-    pub(super) fn failed(&self, number: BlockNumber, reason: String) {
+    pub(super) fn failed(&self, number: BlockNumber, error: RepairError) {
         self.state.send_modify(|state| {
             state.failures += 1;
-            state.trouble = Some(reason);
+            state.last_error = Some(Arc::new(error));
             state.failed = Some(number);
         });
     }
 
     /// Waits until block `number` can be read again.
-    ///
-    /// # Errors
-    /// Nobody has sent it; why.
-    pub async fn until_repaired(&self, number: BlockNumber) -> Result<(), String> {
+    pub async fn until_repaired(&self, number: BlockNumber) -> Result<(), Arc<RepairError>> {
         let mut changes = self.state.subscribe();
         let failures = changes.borrow().failures;
         self.signal.wake();
         let decided = |state: &State| !state.blocks.contains_key(&number) || state.failures > failures;
         let waited = tokio::time::timeout(WAIT_MAX, changes.wait_for(decided)).await;
         match waited {
-            Ok(Ok(state)) if state.blocks.contains_key(&number) => {
-                Err(state.trouble.clone().unwrap_or_default())
-            }
+            Ok(Ok(state)) if state.blocks.contains_key(&number) => Err(state
+                .last_error
+                .clone()
+                .unwrap_or_else(|| RepairError::Ended.into())),
             Ok(_) => Ok(()),
-            Err(_) => Err(format!("it was not replaced within {} s", WAIT_MAX.as_secs())),
+            Err(_) => Err(RepairError::Timeout(WAIT_MAX).into()),
         }
     }
 
     /// What operators can do; none while the blocks are on their way.
     pub fn advice(&self) -> Option<&'static str> {
         let state = self.state.borrow();
-        let is_stuck = state.trouble.is_some() && !state.blocks.is_empty();
+        let is_stuck = state.last_error.is_some() && !state.blocks.is_empty();
         is_stuck.then_some(
             "start the other nodes of the channel; if none of them has the block, restore it from a backup: \
              docs/operating/recover.md#damaged-blocks",
@@ -145,7 +145,7 @@ impl DamagedBlocks {
             1 => String::new(),
             count => format!(" (and {} more)", count - 1),
         };
-        let progress = state.trouble.as_ref().map_or_else(
+        let progress = state.last_error.as_ref().map_or_else(
             || "it is being fetched from other orderers".to_owned(),
             |trouble| format!("no other node has sent it: {trouble}"),
         );
@@ -180,11 +180,12 @@ mod tests {
         let repair = async {
             tokio::task::yield_now().await;
             damage.repaired(BlockNumber(0), BlockNumber(5));
-            damage.failed(BlockNumber(9), "nobody has it".to_owned());
+            damage.failed(BlockNumber(9), RepairError::NoOthers);
         };
         let (waited, other, ()) = tokio::join!(waiting, other, repair);
-        assert_eq!((waited, other), (Ok(()), Err("nobody has it".to_owned())));
-        assert_eq!(damage.until_repaired(BlockNumber(4)).await, Ok(()));
+        waited.unwrap();
+        assert!(matches!(*other.unwrap_err(), RepairError::NoOthers));
+        damage.until_repaired(BlockNumber(4)).await.unwrap();
     }
 
     #[test]
@@ -192,12 +193,12 @@ mod tests {
         let damage = damaged(&[9, 3]);
         let text = "block 3 cannot be read here (and 1 more): checksum of 3; it is being fetched from other orderers";
         assert_eq!(damage.report().unwrap(), text);
-        damage.failed(BlockNumber(9), "nobody has it".to_owned());
+        damage.failed(BlockNumber(9), RepairError::NoOthers);
         assert!(
             damage
                 .report()
                 .unwrap()
-                .ends_with("; no other node has sent it: nobody has it")
+                .ends_with("; no other node has sent it: no other node has the channel")
         );
         damage.repaired(BlockNumber(3), BlockNumber(10));
         assert_eq!(damage.report(), None);

@@ -1,16 +1,28 @@
-//! Errors of joining, updating and removing channels, with the texts that operators and tools know.
+//! Errors of joining, running, updating, repairing and removing channels, with the texts that operators and tools know.
 
-use protos::ChannelId;
+use std::io;
+use std::time::Duration;
+
+use configtx::bundle::{BundleError, UnsupportedCapabilities};
+use consensus::{HandleChainError, MetadataError, NotAvailable};
+use ledger::ReadError;
+use ledger::archive::ArchiveError;
+use ledger::index::IndexError;
+use protos::{BlockNumber, ChannelId, block};
+
+use super::cluster_services::NoClusterIdentity;
+use crate::cause::{BoxedError, Cause, cause};
+use crate::cluster::onboarding::FetchError;
 
 /// Why a channel was not joined. The admin API gives each its HTTP status.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum JoinError {
     /// The block itself is not one that a channel can be joined with.
     #[error("invalid join block: {0}")]
-    InvalidBlock(String),
+    InvalidBlock(#[source] Cause),
     /// The block is good, but this node cannot run its channel.
     #[error("cannot join: {0}")]
-    Refused(String),
+    Refused(#[source] Cause),
     /// The channel is here already.
     #[error("cannot join: channel already exists")]
     AlreadyExists,
@@ -22,18 +34,32 @@ pub enum JoinError {
     RemovalFailed,
     /// The disk or this process failed.
     #[error("cannot join: {0}")]
-    Internal(String),
+    Internal(#[source] Cause),
+}
+
+impl JoinError {
+    pub(crate) fn invalid(error: impl Into<BoxedError>) -> Self {
+        Self::InvalidBlock(cause(error))
+    }
+
+    pub(crate) fn refused(error: impl Into<BoxedError>) -> Self {
+        Self::Refused(cause(error))
+    }
+
+    pub(crate) fn internal(error: impl Into<BoxedError>) -> Self {
+        Self::Internal(cause(error))
+    }
 }
 
 /// Why a config update was not accepted. The admin API gives each its HTTP status.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum UpdateError {
     /// It is no envelope at all.
     #[error("cannot unmarshal file part config-update-envelope into an envelope: {0}")]
-    Unreadable(String),
+    Unreadable(#[source] Cause),
     /// It is an envelope, but not one of a config update.
     #[error("invalid config update envelope: {0}")]
-    InvalidEnvelope(String),
+    InvalidEnvelope(#[source] Cause),
     #[error("cannot update: channel does not exist")]
     NoChannel,
     /// This node follows the channel.
@@ -46,15 +72,15 @@ pub enum UpdateError {
     #[error("cannot update: channel removal failure")]
     RemovalFailed,
     /// The checks or the chain refuse it; the reason is the one that a broadcast client reads.
-    #[error("cannot update: failed update config of channel {channel}: {reason}")]
-    Refused { channel: ChannelId, reason: String },
+    #[error("cannot update: failed update config of channel {channel}: {source}")]
+    Refused { channel: ChannelId, source: Cause },
     /// This process failed.
     #[error("cannot update: {0}")]
-    Internal(String),
+    Internal(#[source] Cause),
 }
 
 /// Why a channel was not removed, or not wholly. The admin API gives each its HTTP status.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum RemoveError {
     #[error("cannot remove: channel does not exist")]
     NoChannel,
@@ -63,5 +89,78 @@ pub enum RemoveError {
     Pending,
     /// A step failed; asking again goes on from there.
     #[error("cannot remove: {0}")]
-    Failed(String),
+    Failed(#[source] Cause),
+}
+
+/// Why a part of a channel was not deleted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CleanupError {
+    /// The message of a [`Consenter`](consensus::Consenter), whose methods return text.
+    #[error("{0}")]
+    Consenter(String),
+    #[error("its join file: {0}")]
+    JoinFile(#[from] io::Error),
+    #[error(transparent)]
+    Index(#[from] IndexError),
+    #[error(transparent)]
+    Ledger(#[from] ledger::RemoveError),
+}
+
+/// Why this node can neither order nor follow a channel under a config.
+#[derive(Debug, thiserror::Error)]
+pub enum RoleError {
+    /// The message of a [`Consenter`](consensus::Consenter) or [`Membership`](consensus::Membership), whose methods return text.
+    #[error("{0}")]
+    Consenter(String),
+    #[error(transparent)]
+    Identity(#[from] NoClusterIdentity),
+    #[error(transparent)]
+    Capabilities(#[from] UnsupportedCapabilities),
+    #[error("config contains consortiums: system channel not supported")]
+    SystemChannel,
+    #[error(transparent)]
+    Type(#[from] NotAvailable),
+    #[error(
+        "failed to determine cluster membership from join-block: failed to validate config metadata of ordering config: {0}"
+    )]
+    JoinMetadata(#[from] MetadataError),
+    #[error(transparent)]
+    Ledger(Cause),
+    #[error(transparent)]
+    Chain(#[from] HandleChainError),
+}
+
+/// Why a corrupt block or a lost archive object was not replaced.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    #[error("no other node has the channel")]
+    NoOthers,
+    #[error("the channel has stopped; restart the node")]
+    ChannelStopped,
+    #[error("the node is stopping")]
+    NodeStopping,
+    #[error("the repair has ended")]
+    Ended,
+    #[error("block {0} is not in the ledger")]
+    Missing(BlockNumber),
+    #[error("it was not replaced within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("it was replaced, and cannot be read again: see the disk")]
+    StillUnreadable,
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Block(#[from] block::SealError),
+    #[error(transparent)]
+    Metadata(#[from] block::MetadataError),
+    #[error(transparent)]
+    Config(#[from] BundleError),
+    #[error(transparent)]
+    Segment(#[from] ledger::RepairError),
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
 }

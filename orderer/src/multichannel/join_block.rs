@@ -9,7 +9,7 @@ use consensus::{ConfigChange, Members};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
 
-use super::error::JoinError;
+use super::error::{JoinError, RoleError};
 use super::membership::ConfiguredRole;
 use super::node_context::NodeContext;
 
@@ -25,8 +25,8 @@ impl CheckedJoin {
     /// Checks a join block (`docs/spec/rules.md` §12).
     pub(super) fn check(block: Block, node: &NodeContext, now: SystemTime) -> Result<Self, JoinError> {
         let bundle = check_join_block(&block).map_err(not_joinable)?;
-        check_consensus(&bundle, node, now).map_err(JoinError::Refused)?;
-        let role = node.role(&bundle).map_err(JoinError::Refused)?;
+        check_consensus(&bundle, node, now).map_err(JoinError::refused)?;
+        let role = node.role(&bundle).map_err(JoinError::refused)?;
         let joined = Self {
             channel: bundle.channel_id().clone(),
             block,
@@ -35,7 +35,7 @@ impl CheckedJoin {
         if role == ConfiguredRole::Alone && joined.number() != BlockNumber::GENESIS {
             let reason =
                 "a solo channel can only be joined with its genesis block: no other orderer has its blocks";
-            return Err(JoinError::Refused(reason.to_owned()));
+            return Err(JoinError::refused(reason));
         }
         Ok(joined)
     }
@@ -52,37 +52,29 @@ impl CheckedJoin {
 
 fn not_joinable(error: configtx::join::JoinError) -> JoinError {
     match error {
-        configtx::join::JoinError::Invalid(source) => JoinError::InvalidBlock(source.to_string()),
-        configtx::join::JoinError::Unsupported(source) => JoinError::Refused(source.to_string()),
+        configtx::join::JoinError::Invalid(source) => JoinError::invalid(source),
+        configtx::join::JoinError::Unsupported(source) => JoinError::refused(source),
         configtx::join::JoinError::NoBlockValidation => {
-            JoinError::Refused(format!("config has no policy {BLOCK_VALIDATION_PATH}"))
+            JoinError::refused(format!("config has no policy {BLOCK_VALIDATION_PATH}"))
         }
-        configtx::join::JoinError::UnknownRule { policy } => JoinError::Refused(format!(
+        configtx::join::JoinError::UnknownRule { policy } => JoinError::refused(format!(
             "policy {policy} has a rule other than ANY, ALL and MAJORITY"
         )),
     }
 }
 
 /// Checks that this node runs the channel's consensus, and that its settings are good.
-fn check_consensus(bundle: &Bundle, node: &NodeContext, now: SystemTime) -> Result<(), String> {
+fn check_consensus(bundle: &Bundle, node: &NodeContext, now: SystemTime) -> Result<(), RoleError> {
     let kind = &bundle.orderer().consensus_type.kind;
-    node.consenters
-        .consenter(kind)
-        .map_err(|error| error.to_string())?;
-    let validator = node.consenters.validator(kind);
-    let validator = validator.map_err(|error| error.to_string())?;
+    node.consenters.consenter(kind)?;
+    let validator = node.consenters.validator(kind)?;
     let change = ConfigChange {
         old: None,
         new: bundle,
         members: &Members::default(),
         now,
     };
-    validator.validate(&change).map_err(|error| {
-        format!(
-            "failed to determine cluster membership from join-block: failed to validate config metadata of \
-             ordering config: {error}"
-        )
-    })
+    Ok(validator.validate(&change)?)
 }
 
 #[cfg(test)]

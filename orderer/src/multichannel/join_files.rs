@@ -12,6 +12,8 @@ use protos::ChannelId;
 use protos::wire::common::Block;
 use sdk::atomic_file::{AtomicFile, sync_parent};
 
+use super::error::JoinError;
+
 /// End of a join file's name.
 const SUFFIX: &str = ".join";
 /// End of the name while it is being written.
@@ -29,7 +31,7 @@ pub(super) struct JoinFile {
     /// By the file's name.
     pub(super) channel: ChannelId,
     /// The join block, or why it cannot be read.
-    pub(super) block: Result<Block, String>,
+    pub(super) block: Result<Block, JoinError>,
 }
 
 impl JoinFiles {
@@ -78,9 +80,9 @@ impl JoinFiles {
     }
 }
 
-fn read_file(path: &Path) -> Result<Block, String> {
-    let bytes = fs::read(path).map_err(|error| error.to_string())?;
-    Block::decode(Bytes::from(bytes)).map_err(|error| format!("not a block: {error}"))
+fn read_file(path: &Path) -> Result<Block, JoinError> {
+    let bytes = fs::read(path).map_err(JoinError::invalid)?;
+    Block::decode(Bytes::from(bytes)).map_err(|error| JoinError::invalid(format!("not a block: {error}")))
 }
 
 #[cfg(test)]
@@ -101,7 +103,7 @@ mod tests {
         let names: Vec<_> = found.iter().map(|found| found.channel.as_str()).collect();
         assert_eq!(names, ["bad", "ch.1"]);
         assert!(found[0].block.is_err());
-        assert_eq!(found[1].block, Ok(join));
+        assert_eq!(found[1].block.as_ref().unwrap(), &join);
         assert!(!joins.join("late.join~").exists());
         files.remove(&channel).unwrap();
         files.remove(&channel).unwrap();

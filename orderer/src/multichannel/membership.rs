@@ -14,6 +14,7 @@ use sdk::participation::IDENTITY_REFUSED;
 
 use super::LOGGER;
 use super::cluster_services::NoClusterIdentity;
+use super::error::RoleError;
 use super::node_context::NodeContext;
 use crate::cluster::NEXT;
 use crate::cluster::onboarding::{FollowDecision, Host};
@@ -41,11 +42,11 @@ impl NodeContext {
     ///
     /// # Errors
     /// The consenters in the config cannot be read, or other orderers could not recognise this node.
-    pub fn role(&self, config: &Bundle) -> Result<ConfiguredRole, String> {
+    pub fn role(&self, config: &Bundle) -> Result<ConfiguredRole, RoleError> {
         let Some(members) = self.members(config)? else {
             return Ok(ConfiguredRole::Alone);
         };
-        let place = self.own_place(&members).map_err(|error| error.to_string())?;
+        let place = self.own_place(&members)?;
         Ok(place.map_or(ConfiguredRole::Follower, ConfiguredRole::Consenter))
     }
 
@@ -120,12 +121,14 @@ impl NodeContext {
     /// True if others order the channel of `config`, too.
     pub(super) fn has_others(&self, config: &Bundle) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
-        members.len() > 1 || self.role(config) == Ok(ConfiguredRole::Follower)
+        members.len() > 1 || matches!(self.role(config), Ok(ConfiguredRole::Follower))
     }
 
     /// The consenters in `config`, in its order; none for a consensus type without members.
-    pub fn members(&self, config: &Bundle) -> Result<Option<Vec<Member>>, String> {
-        self.consenters.members(config, &ConsenterMetadata::default())
+    pub fn members(&self, config: &Bundle) -> Result<Option<Vec<Member>>, RoleError> {
+        self.consenters
+            .members(config, &ConsenterMetadata::default())
+            .map_err(RoleError::Consenter)
     }
 
     /// The id of the member at `place`, by `config` and the blocks up to `number`.
@@ -154,7 +157,7 @@ impl NodeContext {
                 return Ok(checked);
             }
             Ok(_) => "none of the consenters has the certificate of this node".to_owned(),
-            Err(reason) => reason,
+            Err(error) => error.to_string(),
         };
         Err(ProcessError::MaintenanceStep(MaintenanceError::NotOrdered {
             new: config.orderer().consensus_type.kind.clone(),

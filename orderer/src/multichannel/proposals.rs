@@ -8,7 +8,6 @@ use bytes::Bytes;
 use consensus::Members;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
-use logging::Excerpt;
 use protos::envelope::header_type;
 use protos::wire::common::HeaderType;
 use tokio::sync::oneshot;
@@ -81,7 +80,7 @@ impl NodeContext {
         rules: &Arc<Rules>,
         entries: &[Bytes],
         members: Members,
-    ) -> BoxFuture<'static, Result<(), String>> {
+    ) -> BoxFuture<'static, Verdict> {
         let is_config = |entry: &Bytes| header_type(entry) == Some(HeaderType::Config as i32);
         let parts = if let [only] = entries
             && is_config(only)
@@ -93,14 +92,7 @@ impl NodeContext {
                 .map(|part| self.check_normal(rules, part.to_vec()))
                 .collect()
         };
-        let verdict = try_join_all(parts);
-        async move {
-            verdict
-                .await
-                .map(drop)
-                .map_err(|error| Excerpt::message(error).into())
-        }
-        .boxed()
+        try_join_all(parts).map(|verdict| verdict.map(drop)).boxed()
     }
 
     fn check_config(

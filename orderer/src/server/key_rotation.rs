@@ -204,13 +204,13 @@ fn outdated(member: &Member, tls: &TlsCertificates, enrolment: &Certificate) -> 
 
 /// Of two certificates in PEM.
 fn has_same_key(one: &[u8], other: &str) -> bool {
-    TlsKey::of_pem(one).is_ok_and(|key| TlsKey::of_pem(other.as_bytes()) == Ok(key))
+    TlsKey::of_pem(one).is_ok_and(|key| TlsKey::of_pem(other.as_bytes()).ok() == Some(key))
 }
 
 fn pem(certificate: &CertificateDer<'_>) -> Result<String, KeyError> {
     Ok(Certificate::from_der(certificate).map_err(unusable)?.to_pem())
 }
 
-fn unusable(error: impl std::error::Error) -> KeyError {
-    KeyError::Files(error.to_string())
+fn unusable(error: impl std::error::Error + Send + Sync + 'static) -> KeyError {
+    KeyError::Files(Arc::new(error))
 }

@@ -12,6 +12,7 @@ use crate::cluster::Cluster;
 use crate::cluster::catchup::holder::{self, BlockRange};
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, ChannelSource, Puller};
+use crate::cluster::onboarding::FetchError;
 use crate::cluster::onboarding::recent::{self, RecentBlocks};
 use crate::cluster::onboarding::{self, FollowerEnd, FollowerStatus, Gap, JoinBlock, gap};
 use crate::multichannel::cluster_services::{ClusterServices, Follower, FollowerSpec, NoClusterIdentity};
@@ -56,7 +57,7 @@ impl ClusterServices for PeerNetwork {
         Arc::new(ChannelSource::new(Arc::clone(&self.puller), appender))
     }
 
-    fn fetch_gap(&self, gap: Gap) -> BoxFuture<'static, Result<(), String>> {
+    fn fetch_gap(&self, gap: Gap) -> BoxFuture<'static, Result<(), FetchError>> {
         gap::fetch(Arc::clone(&self.puller), gap).boxed()
     }
 
@@ -68,7 +69,7 @@ impl ClusterServices for PeerNetwork {
         &self,
         join: JoinBlock,
         at: Option<Anchor>,
-    ) -> BoxFuture<'static, Result<RecentBlocks, String>> {
+    ) -> BoxFuture<'static, Result<RecentBlocks, FetchError>> {
         recent::fetch(Arc::clone(&self.puller), join, at).boxed()
     }
 

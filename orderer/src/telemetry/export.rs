@@ -54,8 +54,7 @@ pub(super) async fn run(endpoint: Uri, mut queued: mpsc::Receiver<Vec<Span>>, lo
         gather(&mut spans, &mut queued).await;
         let body = span::request(&service, &spans).to_string();
         let sent = tokio::time::timeout(REQUEST_TIME_MAX, post(&endpoint, body)).await;
-        let sent = sent.unwrap_or_else(|_| Err(format!("no answer within {REQUEST_TIME_MAX:?}")));
-        if let Err(reason) = sent {
+        if let Err(reason) = sent.unwrap_or(Err(ExportError::Timeout)) {
             lost.add(spans.len(), &format!("{endpoint}: {reason}"));
         }
     }
@@ -74,30 +73,41 @@ async fn gather(spans: &mut Vec<Span>, queued: &mut mpsc::Receiver<Vec<Span>>) {
     let _ = tokio::time::timeout(INTERVAL, full).await;
 }
 
-async fn post(endpoint: &Uri, body: String) -> Result<(), String> {
-    let text = |error: &dyn std::fmt::Display| error.to_string();
-    let authority = endpoint.authority().ok_or("it has no host")?;
+/// Why the collector did not accept a request.
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error("it has no host")]
+    NoHost,
+    #[error(transparent)]
+    Connect(#[from] std::io::Error),
+    #[error(transparent)]
+    Request(#[from] http::Error),
+    #[error(transparent)]
+    Http(#[from] hyper::Error),
+    #[error("it answered {0}")]
+    Status(http::StatusCode),
+    #[error("no answer within {REQUEST_TIME_MAX:?}")]
+    Timeout,
+}
+
+async fn post(endpoint: &Uri, body: String) -> Result<(), ExportError> {
+    let authority = endpoint.authority().ok_or(ExportError::NoHost)?;
     let port = authority.port_u16().unwrap_or(80);
     // In a URI an IPv6 address has brackets, for the resolver it has none.
     let host = authority.host().trim_matches(['[', ']']);
-    let stream = TcpStream::connect((host, port))
-        .await
-        .map_err(|error| text(&error))?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| text(&error))?;
+    let stream = TcpStream::connect((host, port)).await?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     let path = endpoint.path_and_query().map_or("/", |path| path.as_str());
     let request = Request::post(path)
         .header(HOST, authority.as_str())
         .header(CONTENT_TYPE, "application/json")
-        .body(Full::new(Bytes::from(body)))
-        .map_err(|error| text(&error))?;
-    let response = sender.send_request(request).await.map_err(|error| text(&error))?;
+        .body(Full::new(Bytes::from(body)))?;
+    let response = sender.send_request(request).await?;
     if response.status().is_success() {
         Ok(())
     } else {
-        Err(format!("it answered {}", response.status()))
+        Err(ExportError::Status(response.status()))
     }
 }
 

@@ -63,6 +63,17 @@ struct Shared {
     lost: Arc<export::LostSpans>,
 }
 
+/// Why a traced envelope is in no block.
+#[derive(Debug, thiserror::Error)]
+pub enum EnvelopeLost {
+    #[error(transparent)]
+    Ticket(#[from] consensus::TicketError),
+    #[error("the chain is gone")]
+    ChainGone,
+    #[error("no outcome within {TRACE_TIME_MAX:?}")]
+    Timeout,
+}
+
 impl Telemetry {
     /// Starts the exporter. Must be called within a `tokio` runtime.
     pub fn start(settings: &Tracing) -> Self {
@@ -110,14 +121,19 @@ impl Telemetry {
     }
 
     /// Ends a trace: the envelope is in this block, or lost.
-    pub fn finish(&self, trace: &EnvelopeTrace, channel: &ChannelId, outcome: Result<BlockNumber, String>) {
+    pub fn finish(
+        &self,
+        trace: &EnvelopeTrace,
+        channel: &ChannelId,
+        outcome: Result<BlockNumber, EnvelopeLost>,
+    ) {
         match outcome {
             Ok(number) => {
                 let now = SystemTime::now();
                 let spans = self.0.blocks.lock().finish(trace, channel, number, now);
                 self.export(spans);
             }
-            Err(reason) => self.refused(trace, channel.as_str(), &reason),
+            Err(error) => self.refused(trace, channel.as_str(), &error.to_string()),
         }
     }
 
@@ -131,12 +147,12 @@ impl Telemetry {
         &self,
         trace: EnvelopeTrace,
         channel: ChannelId,
-        outcome: impl Future<Output = Result<BlockNumber, String>> + Send + 'static,
+        outcome: impl Future<Output = Result<BlockNumber, EnvelopeLost>> + Send + 'static,
     ) {
         let telemetry = self.clone();
         tokio::spawn(async move {
             let ended = tokio::time::timeout(TRACE_TIME_MAX, outcome).await;
-            let outcome = ended.unwrap_or_else(|_| Err(format!("no outcome within {TRACE_TIME_MAX:?}")));
+            let outcome = ended.unwrap_or(Err(EnvelopeLost::Timeout));
             telemetry.finish(&trace, &channel, outcome);
         });
     }

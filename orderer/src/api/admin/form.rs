@@ -9,6 +9,8 @@ use axum::http::{HeaderMap, Request};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 
+use crate::cause::{BoxedError, Cause, cause};
+
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A body that is too large is read up to this much more, so that its sender gets to read the refusal: above any real
@@ -29,7 +31,7 @@ pub enum FormError {
     TooLarge { bytes_max: usize },
     /// Too slow, or broken.
     #[error("cannot read form from request body: {0}")]
-    Unreadable(String),
+    Unreadable(#[source] Cause),
     /// The part is absent, or no file.
     #[error("form does not contains part key: {0}")]
     NoPart(&'static str),
@@ -49,9 +51,7 @@ pub(super) async fn file_part(
     let content = read(body, body_bytes_max).await;
     check_content_type(&head.headers)?;
     let whole = Request::from_parts(head, Body::from(content?));
-    let form = Multipart::from_request(whole, &())
-        .await
-        .map_err(|error| unreadable(&error))?;
+    let form = Multipart::from_request(whole, &()).await.map_err(unreadable)?;
     only_file(form, key).await
 }
 
@@ -75,7 +75,7 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), FormError> {
 async fn read(body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
     match tokio::time::timeout(BODY_TIME_MAX, collect(body, body_bytes_max)).await {
         Ok(collected) => collected,
-        Err(_) => Err(FormError::Unreadable("i/o timeout".to_owned())),
+        Err(_) => Err(unreadable("i/o timeout")),
     }
 }
 
@@ -84,7 +84,7 @@ async fn collect(mut body: Body, body_bytes_max: usize) -> Result<Bytes, FormErr
     let mut kept = BytesMut::new();
     let mut bytes: usize = 0;
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|error| unreadable(&error))?.into_data() else {
+        let Ok(data) = frame.map_err(unreadable)?.into_data() else {
             continue; // trailers
         };
         bytes = bytes.saturating_add(data.len());
@@ -105,14 +105,14 @@ async fn collect(mut body: Body, body_bytes_max: usize) -> Result<Bytes, FormErr
 async fn only_file(mut form: Multipart, key: &'static str) -> Result<Bytes, FormError> {
     let mut wanted = None;
     let mut parts: usize = 0;
-    while let Some(part) = form.next_field().await.map_err(|error| unreadable(&error))? {
+    while let Some(part) = form.next_field().await.map_err(unreadable)? {
         parts += 1;
         if parts > PARTS_MAX {
             return Err(FormError::TooManyParts);
         }
         let is_file = part.file_name().is_some_and(|name| !name.is_empty());
         if is_file && part.name() == Some(key) {
-            wanted = Some(part.bytes().await.map_err(|error| unreadable(&error))?);
+            wanted = Some(part.bytes().await.map_err(unreadable)?);
         }
     }
     match wanted {
@@ -122,6 +122,6 @@ async fn only_file(mut form: Multipart, key: &'static str) -> Result<Bytes, Form
     }
 }
 
-fn unreadable(error: &(dyn std::error::Error + 'static)) -> FormError {
-    FormError::Unreadable(error.to_string())
+fn unreadable(error: impl Into<BoxedError>) -> FormError {
+    FormError::Unreadable(cause(error))
 }

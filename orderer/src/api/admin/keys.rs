@@ -12,6 +12,7 @@ use http_server::http1::with_request_id;
 use sdk::participation::keys::{KEYS_PATH, KeyStatus, TlsCertificates};
 
 use super::reply;
+use crate::cause::Cause;
 
 /// Far more than two certificates need.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -28,7 +29,7 @@ pub trait NodeKeys: Send + Sync + 'static {
 pub enum KeyError {
     /// A file cannot be read, or a certificate and its key do not belong together.
     #[error("the node cannot use its files: {0}")]
-    Files(String),
+    Files(#[source] Cause),
     #[error("the node's files have other TLS keys than those in the request")]
     OtherKeys,
     #[error("the node is stopping")]
@@ -53,10 +54,18 @@ async fn serve(State(keys): State<Arc<dyn NodeKeys>>, request: Request) -> Respo
     }
 }
 
-async fn certificates(request: Request) -> Result<TlsCertificates, String> {
-    let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
-    let body = body.map_err(|error| format!("cannot read it (at most {BODY_BYTES_MAX} bytes): {error}"))?;
-    serde_json::from_slice(&body).map_err(|error| error.to_string())
+/// Why the body of a request is invalid.
+#[derive(Debug, thiserror::Error)]
+enum BodyError {
+    #[error("cannot read it (at most {BODY_BYTES_MAX} bytes): {0}")]
+    Read(#[from] axum::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
+async fn certificates(request: Request) -> Result<TlsCertificates, BodyError> {
+    let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await?;
+    Ok(serde_json::from_slice(&body)?)
 }
 
 async fn answer(work: impl FnOnce() -> Result<Response<Body>, KeyError> + Send + 'static) -> Response<Body> {
@@ -78,7 +87,7 @@ mod tests {
     async fn oversized_body_is_refused_with_the_limit() {
         for more in [0, 1] {
             let request = Request::new(Body::from(" ".repeat(BODY_BYTES_MAX + more)));
-            let reason = certificates(request).await.err().unwrap();
+            let reason = certificates(request).await.err().unwrap().to_string();
             assert_eq!(reason.contains("at most 65536 bytes"), more == 1, "{reason}");
         }
     }

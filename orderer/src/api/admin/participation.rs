@@ -12,6 +12,7 @@ use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use sdk::participation::recent::TrustedBlock;
 
 use super::registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar, Relation, Status};
+use crate::cause::{BoxedError, cause};
 use crate::cluster::NEXT;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::FollowerState;
@@ -97,9 +98,7 @@ impl Registrar for Participation {
             let channel = found?;
             let retention = channel.view().map(|view| Arc::clone(view.retention()));
             let read = tokio::task::spawn_blocking(move || fetch(&channel, choice));
-            let read = read
-                .await
-                .map_err(|error| FetchError::Failed(error.to_string()))?;
+            let read = read.await.map_err(failed)?;
             match (read, retention) {
                 (Err(pruned @ FetchError::Pruned { block, .. }), Some(retention)) => {
                     retention.serve(block, 1).await.pop().ok_or(pruned)
@@ -228,13 +227,12 @@ fn joined(joined: &JoinedChannel) -> ChannelInfo {
 }
 
 fn fetch(channel: &ChainSupport, choice: BlockChoice) -> Result<SealedBlock, FetchError> {
-    let failed = |error: &dyn std::fmt::Display| FetchError::Failed(error.to_string());
     // Tools take this as the sign that the node is no longer a member (`docs/spec/dropin.md` §3).
     if let ChannelRole::Follower { reason: None, .. } = &*channel.role() {
         return Err(FetchError::Follower);
     }
     let Some(view) = channel.view() else {
-        return Err(failed(&format!("channel is {}", channel.health())));
+        return Err(failed(format!("channel is {}", channel.health())));
     };
     let reader = view.reader();
     let tip = reader.height().tip().unwrap_or(BlockNumber::GENESIS);
@@ -242,21 +240,21 @@ fn fetch(channel: &ChainSupport, choice: BlockChoice) -> Result<SealedBlock, Fet
         BlockChoice::Newest => tip,
         BlockChoice::Oldest => BlockNumber::GENESIS,
         BlockChoice::Number(number) => number,
-        BlockChoice::Config => last_config(channel).map_err(|error| failed(&error))?,
+        BlockChoice::Config => {
+            let tip = reader
+                .tip()
+                .map_err(failed)?
+                .ok_or_else(|| failed("ledger is empty"))?;
+            protos::block::last_config(&tip.decode().map_err(failed)?).map_err(failed)?
+        }
     };
     match reader.get(number) {
         Ok(block) => block.ok_or(FetchError::NoBlock(number)),
         Err(ReadError::Pruned { block, first }) => Err(FetchError::Pruned { block, first }),
-        Err(error) => Err(failed(&error)),
+        Err(error) => Err(failed(error)),
     }
 }
 
-fn last_config(channel: &ChainSupport) -> Result<BlockNumber, String> {
-    let reader = channel.view().ok_or("channel cannot be read")?.reader();
-    let tip = reader
-        .tip()
-        .map_err(|error| error.to_string())?
-        .ok_or("ledger is empty")?;
-    let tip = tip.decode().map_err(|error| error.to_string())?;
-    protos::block::last_config(&tip).map_err(|error| error.to_string())
+fn failed(error: impl Into<BoxedError>) -> FetchError {
+    FetchError::Failed(cause(error))
 }

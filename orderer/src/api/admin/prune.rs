@@ -22,8 +22,12 @@ struct ReportJson<'a> {
     unfinished: bool,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("invalid parameter '{0}': olderThanSeconds=NUMBER and lastCopy=true are known")]
+pub(super) struct InvalidParameter(String);
+
 /// Anything unknown is refused: a mistyped parameter must not prune by the settings.
-pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneRequest, String> {
+pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneRequest, InvalidParameter> {
     let mut request = PruneRequest {
         is_dry_run: method != Method::DELETE,
         ..PruneRequest::default()
@@ -33,9 +37,7 @@ pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneReque
         .split('&')
         .filter(|text| !text.is_empty())
     {
-        let wrong = || {
-            format!("invalid parameter '{parameter}': olderThanSeconds=NUMBER and lastCopy=true are known")
-        };
+        let wrong = || InvalidParameter(parameter.to_owned());
         match parameter.split_once('=').ok_or_else(wrong)? {
             ("olderThanSeconds", seconds) => {
                 let seconds = seconds.parse().map_err(|_| wrong())?;

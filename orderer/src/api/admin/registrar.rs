@@ -7,6 +7,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
 use sdk::participation::recent::TrustedBlock;
 
+use crate::cause::Cause;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest, RetentionInfo};
 
@@ -130,7 +131,7 @@ pub enum BlockChoice {
 }
 
 /// Why a block was not returned. All are 404.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum FetchError {
     #[error("channel does not exist")]
     NoChannel,
@@ -145,6 +146,6 @@ pub enum FetchError {
     )]
     Pruned { block: BlockNumber, first: BlockNumber },
     /// The block cannot be read.
-    #[error("{0}")]
-    Failed(String),
+    #[error(transparent)]
+    Failed(Cause),
 }

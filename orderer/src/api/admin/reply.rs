@@ -130,7 +130,7 @@ pub(super) fn join_error(error: &JoinError) -> Response<Body> {
         JoinError::RemovalFailed | JoinError::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
     let reply = self::error(status, &error.to_string());
-    if *error == JoinError::AlreadyExists {
+    if matches!(error, JoinError::AlreadyExists) {
         with_text(reply, ALLOW, "GET, DELETE")
     } else {
         reply

@@ -114,17 +114,16 @@ async fn join_recent<R: Registrar>(api: Api<R>, request: Request) -> Response<Bo
     if !accepts_json(request.headers()) {
         return not_acceptable();
     }
-    let at = request.uri().query().map(parse_at).transpose();
-    match at {
+    let at = match request.uri().query().map(|query| query.strip_prefix("at=")) {
+        Some(None) => return bad_request("invalid query: the only parameter is at"),
+        value => value
+            .flatten()
+            .map(|value| value.replace("%40", "@").parse::<TrustedBlock>()),
+    };
+    match at.transpose() {
         Ok(at) => join(&api, request, |block| api.registrar.join_recent(block, at)).await,
         Err(reason) => bad_request(&format!("invalid query: {reason}")),
     }
-}
-
-fn parse_at(query: &str) -> Result<TrustedBlock, String> {
-    let value = query.strip_prefix("at=").ok_or("the only parameter is at")?;
-    let parsed = value.replace("%40", "@").parse::<TrustedBlock>();
-    parsed.map_err(|error| error.to_string())
 }
 
 /// Reads the join block, and has `join_with` join its channel.
@@ -263,7 +262,7 @@ async fn old_blocks<R: Registrar>(
     match prune::request(method, uri.query()).map(|request| api.registrar.prune(&channel, request)) {
         Ok(Some(pruning)) => prune::answer(&pruning.await),
         Ok(None) => reply::error(StatusCode::NOT_FOUND, "channel does not exist"),
-        Err(text) => bad_request(&text),
+        Err(error) => bad_request(&error.to_string()),
     }
 }
 

@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::cause::cause;
 use crate::config::Listen;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest};
@@ -120,7 +121,7 @@ impl Registrar for Fake {
         let before = channels.len();
         channels.retain(|info| info.name != *channel);
         let removed = match (before > channels.len(), channel.as_str()) {
-            (true, "stuck") => Err(RemoveError::Failed("disk".to_owned())),
+            (true, "stuck") => Err(RemoveError::Failed(cause("disk"))),
             (true, "going") => Err(RemoveError::Pending),
             (true, _) => Ok(()),
             (false, _) => Err(RemoveError::NoChannel),
@@ -379,12 +380,12 @@ async fn a_join_answers_created_with_the_channel_and_its_place() {
 async fn each_failed_join_has_its_status_and_text() {
     for (error, status, text) in [
         (
-            JoinError::InvalidBlock("block is not a config block".to_owned()),
+            JoinError::InvalidBlock(cause("block is not a config block")),
             400,
             "invalid join block: block is not a config block",
         ),
         (
-            JoinError::Refused("no such consenter".to_owned()),
+            JoinError::Refused(cause("no such consenter")),
             400,
             "cannot join: no such consenter",
         ),
@@ -403,9 +404,9 @@ async fn each_failed_join_has_its_status_and_text() {
             500,
             "cannot join: channel removal failure",
         ),
-        (JoinError::Internal("disk".to_owned()), 500, "cannot join: disk"),
+        (JoinError::Internal(cause("disk")), 500, "cannot join: disk"),
     ] {
-        let allow = (error == JoinError::AlreadyExists).then_some("GET, DELETE");
+        let allow = matches!(error, JoinError::AlreadyExists).then_some("GET, DELETE");
         let fake = Fake {
             join_error: Some(error),
             ..Fake::default()
@@ -508,7 +509,7 @@ async fn every_failed_fetch_is_not_found() {
             FetchError::NoBlock(BlockNumber(7)),
             "no such block number [7] in index",
         ),
-        (FetchError::Failed("disk".to_owned()), "disk"),
+        (FetchError::Failed(cause("disk")), "disk"),
     ] {
         let fake = Fake {
             fetch_error: Some(error),
@@ -654,11 +655,11 @@ async fn an_update_that_was_taken_in_is_answered_like_a_join() {
 async fn each_failed_update_has_its_status_and_text() {
     let refused = UpdateError::Refused {
         channel: ChannelId::parse("ch1").expect("a name"),
-        reason: "stale".to_owned(),
+        source: cause("stale"),
     };
     for (error, status, text) in [
         (
-            UpdateError::InvalidEnvelope("bad type: 3".to_owned()),
+            UpdateError::InvalidEnvelope(cause("bad type: 3")),
             400,
             "invalid config update envelope: bad type: 3",
         ),
@@ -687,7 +688,7 @@ async fn each_failed_update_has_its_status_and_text() {
             500,
             "cannot update: channel removal failure",
         ),
-        (UpdateError::Internal("bug".to_owned()), 500, "cannot update: bug"),
+        (UpdateError::Internal(cause("bug")), 500, "cannot update: bug"),
     ] {
         let fake = Fake {
             update_error: Some(error),

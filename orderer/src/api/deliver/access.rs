@@ -7,18 +7,19 @@ use configtx::policy::SignedData;
 use protos::ConfigSeq;
 
 use super::request::SeekRequest;
+use crate::cause::{Cause, cause};
 use crate::processor::Rules;
 use crate::processor::filter::{expiry, maintenance};
 
 /// Why a client may not read, or not any more. It sees FORBIDDEN and no text.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum AccessDenied {
     /// Its certificate has ended.
     #[error("deliver client identity expired {:.1}s before", .ago.as_secs_f64())]
     Expired { ago: Duration },
     /// The readers policy is not met.
-    #[error("{reason}: permission denied")]
-    Policy { reason: String },
+    #[error("{0}: permission denied")]
+    Policy(#[source] Cause),
 }
 
 /// One request's right to read.
@@ -73,18 +74,17 @@ fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
         signature: request.signature(),
     };
     let Some(policy) = bundle.policy(path) else {
-        let reason = format!("policy {path} does not exist");
-        return Err(AccessDenied::Policy { reason });
+        return Err(AccessDenied::Policy(cause(format!(
+            "policy {path} does not exist"
+        ))));
     };
-    policy.evaluate(&[signed]).map_err(|error| AccessDenied::Policy {
-        reason: error.to_string(),
-    })?;
+    policy
+        .evaluate(&[signed])
+        .map_err(|error| AccessDenied::Policy(cause(error)))?;
     // A policy that needs no signature also admits a creator that cannot be read.
     let reader = bundle.msps().any_identity(request.creator());
     let checked = reader.map_or(Ok(()), |reader| reader.check_pseudonym());
-    checked.map_err(|error| AccessDenied::Policy {
-        reason: error.to_string(),
-    })
+    checked.map_err(|error| AccessDenied::Policy(cause(error)))
 }
 
 #[cfg(test)]

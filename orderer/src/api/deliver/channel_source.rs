@@ -10,6 +10,7 @@ use protos::{BlockNumber, Height, SealedBlock};
 use tokio::sync::watch;
 
 use super::source::{Channels, Source};
+use crate::multichannel::error::RepairError;
 use crate::multichannel::view::View;
 use crate::multichannel::{ChannelRole, Manager};
 use crate::processor::Rules;
@@ -87,7 +88,7 @@ impl Source for ChannelSource {
         async move { gather(serving.await.into_iter().map(Ok), end).unwrap_or_default() }.boxed()
     }
 
-    fn repaired(&self, number: BlockNumber) -> BoxFuture<'static, Result<(), String>> {
+    fn repaired(&self, number: BlockNumber) -> BoxFuture<'static, Result<(), Arc<RepairError>>> {
         let damage = Arc::clone(self.view.damage());
         async move { damage.until_repaired(number).await }.boxed()
     }

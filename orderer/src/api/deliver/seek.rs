@@ -20,6 +20,7 @@ use super::request::SeekRequest;
 use super::source::Source;
 use super::{Deliver, LOGGER, RequestMetrics, message};
 use crate::codec::{ClientGone, ReplySink};
+use crate::multichannel::error::RepairError;
 use crate::tasks;
 use crate::telemetry::Telemetry;
 
@@ -55,11 +56,6 @@ impl From<ClientGone> for NoBlock {
 
 /// How often a read is tried again after a repair: the disk may fail for good.
 const REPAIRS_MAX: u32 = 3;
-
-fn at_most(repairs: u32) -> Result<(), String> {
-    let text = || "it was replaced, and cannot be read again: see the disk".to_owned();
-    (repairs <= REPAIRS_MAX).then_some(()).ok_or_else(text)
-}
 
 /// Sends blocks within the reader's share of the memory.
 #[derive(Clone, Copy)]
@@ -232,7 +228,8 @@ impl Seek {
             };
             let repaired = sink.unless_gone(self.source.repaired(damaged)).await?;
             repairs += 1;
-            if let Err(reason) = repaired.and_then(|()| at_most(repairs)) {
+            let exhausted = (repairs > REPAIRS_MAX).then(|| RepairError::StillUnreadable.into());
+            if let Some(reason) = repaired.err().or(exhausted) {
                 tracing::error!(target: LOGGER, "channel {channel}: cannot deliver block {first}: {error}; {reason}");
                 return Err(NoBlock::Status(WireStatus::InternalServerError));
             }
@@ -329,7 +326,7 @@ fn forbidden(
     let channel = request.channel();
     let kind = match denied {
         AccessDenied::Expired { .. } => "expired",
-        AccessDenied::Policy { .. } => "policy",
+        AccessDenied::Policy(_) => "policy",
     };
     if let Some(more) = log.admit(channel, kind) {
         tracing::warn!(target: LOGGER, "client {client} may not read channel '{channel}': {denied}{more}");

@@ -9,6 +9,7 @@ use protos::wire::common::Status as WireStatus;
 use protos::{BlockNumber, Height, SealedBlock};
 use tokio::sync::watch;
 
+use crate::multichannel::error::RepairError;
 use crate::processor::Rules;
 
 /// The channels that can be read.
@@ -45,10 +46,7 @@ pub trait Source: Send + Sync {
     }
 
     /// Waits until block `number`, which cannot be read, was replaced by that of another orderer.
-    ///
-    /// # Errors
-    /// None has sent it; why.
-    fn repaired(&self, _number: BlockNumber) -> BoxFuture<'static, Result<(), String>> {
-        async { Err("it is not replaced here".to_owned()) }.boxed()
+    fn repaired(&self, _number: BlockNumber) -> BoxFuture<'static, Result<(), Arc<RepairError>>> {
+        async { Err(RepairError::NoOthers.into()) }.boxed()
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use configtx::Bundle;
 use consensus::WriteError;
 use futures::future::BoxFuture;
+use ledger::ReadError;
 use protos::block::Hash;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
@@ -28,10 +29,7 @@ pub trait Appender: Send + Sync {
     fn config_block(&self) -> Result<BlockNumber, WriteError>;
 
     /// A durable block; none above the tip, or if it is pruned.
-    ///
-    /// # Errors
-    /// In words.
-    fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, String>;
+    fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ReadError>;
 
     /// Appends `block` with the bytes it came with: metadata and signatures stay those of its source
     /// (`docs/spec/rules.md` §2). The block is taken *when called*; the future only reports, and is ready when the

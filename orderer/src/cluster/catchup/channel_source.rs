@@ -206,15 +206,14 @@ async fn height_of(consenter: &Member, link: Option<&Link>, time: Duration) -> O
 
 /// Hash of block 1 of one source, whose signatures are valid under `bundle`, the genesis config.
 async fn first_block(link: &Link, bundle: &Bundle) -> Result<Hash, SourceError> {
-    let lie = |error: &dyn std::fmt::Display| SourceError::BadBlock(error.to_string());
     let found = link.block(BlockNumber(1)).await?;
-    let block = found.decode().map_err(|error| lie(&error))?;
+    let block = found.decode().map_err(SourceError::bad_block)?;
     if found.number() != BlockNumber(1) {
         let (due, got) = (BlockNumber(1), found.number());
         return Err(SourceError::OutOfTurn { due, got });
     }
-    verify_content(&block).map_err(|error| lie(&error))?;
-    verify_signatures(&block, bundle).map_err(|error| lie(&error))?;
+    verify_content(&block).map_err(SourceError::bad_block)?;
+    verify_signatures(&block, bundle).map_err(SourceError::bad_block)?;
     Ok(*found.hash())
 }
 
@@ -224,23 +223,22 @@ fn number(block: &Block) -> u64 {
 
 /// The newest config block of one source, whose signatures are valid under `bundle`.
 async fn newest_config(link: &Link, bundle: &Bundle) -> Result<Block, SourceError> {
-    let lie = |error: &dyn std::fmt::Display| SourceError::BadBlock(error.to_string());
-    let newest = link.newest().await?.decode().map_err(|error| lie(&error))?;
-    let place = last_config(&newest).map_err(|error| lie(&error))?;
+    let newest = link.newest().await?.decode().map_err(SourceError::bad_block)?;
+    let place = last_config(&newest).map_err(SourceError::bad_block)?;
     let found = link.block(place).await?;
-    let block = found.decode().map_err(|error| lie(&error))?;
+    let block = found.decode().map_err(SourceError::bad_block)?;
     if found.number() != place {
         let (due, got) = (place, found.number());
         return Err(SourceError::OutOfTurn { due, got });
     }
-    verify_content(&block).map_err(|error| lie(&error))?;
+    verify_content(&block).map_err(SourceError::bad_block)?;
     // Block 0 has no signatures, and no source could have a later tip without it.
     if place != BlockNumber::GENESIS {
-        verify_later_config(&block, bundle).map_err(|error| lie(&error))?;
+        verify_later_config(&block, bundle).map_err(SourceError::bad_block)?;
     }
-    let config = ConfigBlock::read(&block).map_err(|error| lie(&error))?;
+    let config = ConfigBlock::read(&block).map_err(SourceError::bad_block)?;
     if config.channel_id != *bundle.channel_id() {
-        return Err(SourceError::BadBlock(format!(
+        return Err(SourceError::bad_block(format!(
             "block {place} is of channel {}",
             config.channel_id
         )));

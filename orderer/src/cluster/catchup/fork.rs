@@ -15,6 +15,7 @@ use protos::{BlockNumber, SealedBlock};
 use super::link::{Link, within};
 use super::plan::{Limits, SourceError};
 use super::{Appender, migration};
+use crate::cause::cause;
 
 /// Finds the first block that differs, with a number of questions that grows as the number of digits of the height, and
 /// proves that it does. None where the chains are one, or nothing is proved. `sources` are all orderers of the channel.
@@ -78,8 +79,8 @@ impl Search<'_> {
         let config = Bundle::from_block(&decode(&self.own(config)?)?).map_err(|error| unreadable(&error))?;
         for block in [&ours, &theirs] {
             let block = decode(block)?;
-            verify_content(&block).map_err(|error| SourceError::BadBlock(error.to_string()))?;
-            verify_signatures(&block, &config).map_err(|error| SourceError::BadBlock(error.to_string()))?;
+            verify_content(&block).map_err(SourceError::bad_block)?;
+            verify_signatures(&block, &config).map_err(SourceError::bad_block)?;
         }
         // Signatures do not name the channel: only the link tells the block from one that the same consenters signed for another.
         let is_sibling = theirs.number() == number && theirs.previous_hash() == ours.previous_hash();
@@ -121,12 +122,10 @@ impl Search<'_> {
 }
 
 fn decode(block: &SealedBlock) -> Result<Block, SourceError> {
-    block
-        .decode()
-        .map_err(|error| SourceError::BadBlock(error.to_string()))
+    block.decode().map_err(SourceError::bad_block)
 }
 
 /// Of this node's own ledger: nothing is proved, and whoever needs the block says what is wrong.
 fn unreadable(error: &dyn std::fmt::Display) -> SourceError {
-    SourceError::Broken(format!("cannot compare: {error}"))
+    SourceError::Broken(cause(format!("cannot compare: {error}")))
 }

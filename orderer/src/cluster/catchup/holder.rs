@@ -49,7 +49,7 @@ async fn find_among(
     let (mut holders, mut certificates) = (Vec::new(), BTreeSet::new());
     for endpoint in candidates {
         let link = Link::new(Arc::clone(puller), endpoint, wanted.config.channel_id().clone());
-        if serves(&link, wanted).await != Ok(true) {
+        if !matches!(serves(&link, wanted).await, Ok(true)) {
             continue;
         }
         // A node with two addresses counts once.

@@ -16,6 +16,7 @@ use tonic::Code;
 use super::endpoints::Endpoint;
 use super::plan::SourceError;
 use super::puller::Puller;
+use crate::cause::cause;
 
 /// Ranges of fewer blocks use the shared connection: a consenter that lags by a few blocks should not wait for a handshake.
 const SHORT_RANGE_BLOCKS: u64 = 16;
@@ -171,7 +172,7 @@ impl Link {
         let connection = self.puller.connect_shared(&self.endpoint).await?;
         let mut stream = self.stream(&connection, seek);
         let block = next(&mut stream).await?;
-        block.ok_or_else(|| SourceError::Broken("it ended the stream without a block".to_owned()))
+        block.ok_or_else(|| SourceError::Broken(cause("it ended the stream without a block")))
     }
 }
 
@@ -195,29 +196,29 @@ fn one(position: Position) -> Seek {
 
 /// The next block of a stream; none at its end.
 pub async fn next(stream: &mut DeliverStream) -> Result<Option<SealedBlock>, SourceError> {
-    stream.next().await.map_err(|error| trouble(&error))
+    stream.next().await.map_err(trouble)
 }
 
 impl From<HistoryError> for SourceError {
     fn from(error: HistoryError) -> Self {
         match error {
-            HistoryError::Deliver(error) => trouble(&error),
-            error => Self::BadBlock(error.to_string()),
+            HistoryError::Deliver(error) => trouble(error),
+            error => Self::bad_block(error),
         }
     }
 }
 
-fn trouble(error: &DeliverError) -> SourceError {
-    match error {
+fn trouble(error: DeliverError) -> SourceError {
+    match &error {
         DeliverError::Refused { status } => match Status::try_from(*status) {
             Ok(Status::Forbidden) => SourceError::Forbidden,
             Ok(Status::NotFound) => SourceError::NotFound,
             Ok(other) => SourceError::Status(other.as_str_name()),
-            Err(_) => SourceError::Malformed(format!("status {status}")),
+            Err(_) => SourceError::Malformed(cause(format!("status {status}"))),
         },
-        DeliverError::Broken { source } if is_too_large(source) => SourceError::Malformed(error.to_string()),
-        DeliverError::Broken { .. } => SourceError::Broken(error.to_string()),
-        DeliverError::Malformed { .. } => SourceError::Malformed(error.to_string()),
+        DeliverError::Broken { source } if is_too_large(source) => SourceError::Malformed(cause(error)),
+        DeliverError::Broken { .. } => SourceError::Broken(cause(error)),
+        DeliverError::Malformed { .. } => SourceError::Malformed(cause(error)),
         DeliverError::OutOfTurn { expected, got } => SourceError::OutOfTurn {
             due: *expected,
             got: *got,

@@ -16,6 +16,7 @@ use sdk::{Connection, Target};
 
 use super::endpoints::{self, Endpoint};
 use super::plan::{Limits, SourceError};
+use crate::cause::cause;
 use crate::config::General;
 use crate::tls::{OwnPair, OwnPairs, TlsError, roots};
 
@@ -119,13 +120,15 @@ impl Puller {
     }
 
     pub(super) async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
-        let unreachable = |error: &dyn std::fmt::Display| SourceError::Unreachable(error.to_string());
         let tls = self.tls.as_ref().map(|tls| tls.towards(endpoint)).transpose();
         let target = Target {
             address: endpoint.address.clone(),
-            tls: tls.map_err(|error| unreachable(&error))?,
+            tls: tls.map_err(|error| SourceError::Unreachable(cause(error)))?,
         };
-        let connection = target.connect().await.map_err(|error| unreachable(&error))?;
+        let connection = target
+            .connect()
+            .await
+            .map_err(|error| SourceError::Unreachable(cause(error)))?;
         let is_itself = self.tls.as_ref().is_some_and(|tls| {
             let certificate = connection.server_certificate();
             certificate.is_some_and(|certificate| tls.own.is_of_listener(certificate))

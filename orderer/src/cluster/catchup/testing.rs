@@ -385,7 +385,7 @@ impl Appender for MemoryLedger {
         Ok(protos::block::last_config(&newest).unwrap())
     }
 
-    fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, String> {
+    fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ledger::ReadError> {
         let place = usize::try_from(number.0).unwrap();
         Ok(self.kept.lock().0.get(place).cloned())
     }

@@ -8,7 +8,7 @@ use consensus::Requirements;
 use protos::{BlockNumber, Height};
 use tokio::sync::watch;
 
-use super::genesis;
+use super::{FetchError, genesis};
 use crate::cluster::catchup::driver::{Job, Watcher, drive};
 use crate::cluster::catchup::link::Link;
 use crate::cluster::catchup::plan::Goal;
@@ -34,10 +34,7 @@ pub struct Gap {
 }
 
 /// Fetches the blocks and verifies them as when catching up. Ends when no source has them.
-///
-/// # Errors
-/// Why they are not here, for operators.
-pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), String> {
+pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), FetchError> {
     let appender = Arc::clone(&gap.appender);
     if appender.tip().height == Height::EMPTY {
         fetch_genesis(&puller, &gap).await?;
@@ -56,13 +53,13 @@ pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), String> {
     let (trouble, seen) = watch::channel(None);
     let mut watcher = TroubleWatcher(trouble);
     tokio::select! {
-        fetched = drive(job, &mut watcher) => fetched.map_err(|error| error.to_string()),
-        reason = lasting_trouble(&*appender, seen) => Err(reason),
+        fetched = drive(job, &mut watcher) => Ok(fetched?),
+        error = lasting_trouble(&*appender, seen) => Err(error),
     }
 }
 
 /// Block 0 has no signature. The blocks behind it prove it.
-async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), String> {
+async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), FetchError> {
     let channel = gap.appender.channel();
     let link = |endpoint| Link::new(Arc::clone(puller), endpoint, channel.clone());
     let links: Vec<_> = puller.sources(&gap.config).into_iter().map(link).collect();
@@ -70,17 +67,15 @@ async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), String> {
     let Some(genesis) = round.chosen else {
         let troubles = round.troubles.iter();
         let texts = troubles.map(|(at, trouble)| format!("{}: {trouble}", links[*at].endpoint().address));
-        return Err(format!(
-            "no orderer gives block 0: {}",
-            texts.collect::<Vec<_>>().join("; ")
-        ));
+        let report = texts.collect::<Vec<_>>().join("; ");
+        return Err(FetchError::NoGenesis { report });
     };
     let anchor = gap.anchor.filter(|anchor| anchor.number == BlockNumber::GENESIS);
     if anchor.is_some_and(|anchor| anchor.hash != *genesis.block.hash()) {
-        return Err("other orderers have another block 0".to_owned());
+        return Err(FetchError::OtherGenesis);
     }
     let appended = gap.appender.append(genesis.block, Some(genesis.config));
-    appended.await.map_err(|error| error.to_string())
+    Ok(appended.await?)
 }
 
 struct TroubleWatcher(watch::Sender<Option<String>>);
@@ -96,7 +91,7 @@ impl Watcher for TroubleWatcher {
 }
 
 /// Ready when no block has come for a while; why.
-async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Option<String>>) -> String {
+async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Option<String>>) -> FetchError {
     let (mut idle, mut in_trouble) = (Duration::ZERO, Duration::ZERO);
     loop {
         let tip = appender.tip();
@@ -113,8 +108,8 @@ async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Optio
             Duration::ZERO
         };
         match reason {
-            Some(reason) if in_trouble >= STALL_TIMEOUT => return reason,
-            _ if idle >= IDLE_TIME_MAX => return format!("no orderer has sent block {}", tip.next()),
+            Some(report) if in_trouble >= STALL_TIMEOUT => return FetchError::Stalled { report },
+            _ if idle >= IDLE_TIME_MAX => return FetchError::NotSent(tip.next()),
             _ => {}
         }
     }

@@ -49,14 +49,14 @@ pub(super) async fn ask(links: &[Link], channel: &ChannelId, time: Duration) -> 
         }
     }
     let (chosen, outvoted) = votes.count();
-    let lie = || SourceError::BadBlock("its block 0 is not the one that most orderers have".to_owned());
+    let lie = || SourceError::bad_block("its block 0 is not the one that most orderers have");
     troubles.extend(outvoted.into_iter().map(|at| (at, lie())));
     Round { chosen, troubles }
 }
 
 /// Checks whether `block` can be the channel's block 0.
 fn check(block: SealedBlock, channel: &ChannelId) -> Result<Genesis, SourceError> {
-    let bad = |what: &dyn std::fmt::Display| SourceError::BadBlock(format!("block 0: {what}"));
+    let bad = |what: &dyn std::fmt::Display| SourceError::bad_block(format!("block 0: {what}"));
     if block.number() != BlockNumber::GENESIS || !block.previous_hash().is_empty() {
         return Err(bad(&"it is no genesis block"));
     }

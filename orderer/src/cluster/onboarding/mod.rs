@@ -10,6 +10,7 @@
 //! |---|---|
 //! | [`follower`] | [`Follower`]: takes blocks until it is stopped |
 //! | [`host`] | the seam to the channel |
+//! | `error` | why blocks were not fetched |
 //! | `genesis` | fetches block 0 |
 //! | [`recent`] | fetches and proves what a ledger needs to begin at a recent block |
 //! | [`gap`] | fetches blocks that were lost in the middle of a chain |
@@ -17,6 +18,7 @@
 //! New blocks come by a stream as soon as they are made; only the heights of other orderers are polled.
 //! Source: `docs/spec/behaviour.md` §7, §4.3, §4.4.
 
+mod error;
 pub mod follower;
 pub mod gap;
 mod genesis;
@@ -25,6 +27,7 @@ pub mod recent;
 #[cfg(test)]
 mod tests;
 
+pub use error::FetchError;
 pub use follower::{Follower, FollowerSpec, JoinBlock, JoinBlockError};
 pub use gap::Gap;
 pub use host::{FollowDecision, FollowerEnd, FollowerState, FollowerStatus, Host};

@@ -1,5 +1,6 @@
 //! What this node does on a channel: ordering it or following it, and the change between them.
 
+use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,10 +14,12 @@ use protos::ConsenterId;
 use tokio::sync::watch;
 
 use super::ChainSupport;
+use crate::cause::cause;
 use crate::cluster::onboarding::FollowerEnd;
 use crate::multichannel::LOGGER;
 use crate::multichannel::channel_ledger::ChannelLedger;
 use crate::multichannel::cluster_services::{Follower, FollowerSpec};
+use crate::multichannel::error::RoleError;
 use crate::multichannel::health::Health;
 use crate::multichannel::membership::{ConfiguredRole, StopWhenConsenter};
 use crate::processor::verify_pool::panic_text;
@@ -128,9 +131,10 @@ impl RoleSupervisor {
             };
             // It reads the consenter's log.
             let prepared = tokio::task::spawn_blocking(move || supervisor.prepare(next)).await;
-            match prepared.map_err(|error| error.to_string()).flatten() {
-                Ok(role) => self.begin(role),
-                Err(reason) => return self.quarantine(reason),
+            match prepared {
+                Ok(Ok(role)) => self.begin(role),
+                Ok(Err(error)) => return self.quarantine(error),
+                Err(panic) => return self.quarantine(panic),
             }
             self.started = Instant::now();
         }
@@ -157,7 +161,7 @@ impl RoleSupervisor {
             ChannelRole::Chain { chain, .. } => {
                 chain.halt().await;
                 if let Err(failure) = chain.ended().await {
-                    return self.failed(failure.to_string());
+                    return self.failed(failure);
                 }
             }
             ChannelRole::Follower { follower, .. } => follower.halt().await,
@@ -180,12 +184,12 @@ impl RoleSupervisor {
                     unusable_id: own_id(&**chain),
                     reason: Some(reason),
                 })),
-                Err(failure) => self.failed(failure.to_string()),
+                Err(failure) => self.failed(failure),
             },
             ChannelRole::Follower { follower, .. } => match follower.ended().await {
                 FollowerEnd::Stopped => self.stopped(),
                 FollowerEnd::Consenter => Some(NextRole::FromConfig),
-                FollowerEnd::Failed(error) => self.failed(error.to_string()),
+                FollowerEnd::Failed(error) => self.failed(error),
                 FollowerEnd::Panicked(message) => self.failed(format!("follower panicked: {message}")),
             },
         }
@@ -218,13 +222,13 @@ impl RoleSupervisor {
         None
     }
 
-    fn failed(&self, reason: String) -> Option<NextRole> {
+    fn failed(&self, reason: impl Display) -> Option<NextRole> {
         self.quarantine(reason);
         None
     }
 
-    fn quarantine(&self, reason: String) {
-        self.support.health.set(&Health::Quarantined(reason));
+    fn quarantine(&self, reason: impl Display) {
+        self.support.health.set(&Health::Quarantined(reason.to_string()));
     }
 
     async fn pause_after_short_roles(&mut self) {
@@ -244,16 +248,15 @@ impl RoleSupervisor {
     }
 
     /// Reads the disk on the calling thread.
-    fn prepare(&self, next: NextRole) -> Result<PreparedRole, String> {
+    fn prepare(&self, next: NextRole) -> Result<PreparedRole, RoleError> {
         let (node, rules) = (&self.support.node, self.ledger.rules());
         let bundle = rules.bundle();
-        bundle.check_supported().map_err(|error| error.to_string())?;
+        bundle.check_supported()?;
         if bundle.has_consortiums() {
-            return Err("config contains consortiums: system channel not supported".to_owned());
+            return Err(RoleError::SystemChannel);
         }
         let consensus_type = &bundle.orderer().consensus_type.kind;
-        let consenter = node.consenters.consenter(consensus_type);
-        let consenter = consenter.map_err(|error| error.to_string())?;
+        let consenter = node.consenters.consenter(consensus_type)?;
         let configured = node.role(bundle)?;
         let role = match next {
             NextRole::Follower(reason) => PreparedRole::Follower(reason),
@@ -263,14 +266,22 @@ impl RoleSupervisor {
             NextRole::FromConfig => self.prepare_chain(&**consenter, consensus_type)?,
         };
         if let PreparedRole::Follower(_) = role {
-            consenter.before_following(&self.support.channel)?;
+            consenter
+                .before_following(&self.support.channel)
+                .map_err(RoleError::Consenter)?;
         }
         Ok(role)
     }
 
-    fn prepare_chain(&self, consenter: &dyn Consenter, consensus_type: &str) -> Result<PreparedRole, String> {
-        let metadata = self.ledger.consenter_metadata();
-        let metadata = metadata.map_err(|error| error.to_string())?;
+    fn prepare_chain(
+        &self,
+        consenter: &dyn Consenter,
+        consensus_type: &str,
+    ) -> Result<PreparedRole, RoleError> {
+        let metadata = self
+            .ledger
+            .consenter_metadata()
+            .map_err(|error| RoleError::Ledger(cause(error)))?;
         match consenter.handle_chain(Arc::clone(&self.ledger) as _, metadata) {
             Ok(chain) => {
                 self.warn_of_rejected_signatures(self.ledger.rules().bundle());
@@ -284,7 +295,7 @@ impl RoleSupervisor {
                 unusable_id: self.configured_id(),
                 reason: Some(reason),
             })),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 

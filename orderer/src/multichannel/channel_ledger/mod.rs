@@ -210,10 +210,10 @@ impl Appender for ChannelLedger {
             })
     }
 
-    fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, String> {
+    fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ReadError> {
         match self.view.reader().get(number) {
             Err(ReadError::Pruned { .. }) => Ok(None),
-            read => read.map_err(|error| error.to_string()),
+            read => read,
         }
     }
 

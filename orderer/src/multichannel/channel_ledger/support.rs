@@ -13,6 +13,7 @@ use consensus::{
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use logging::Excerpt;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height, block};
 
@@ -149,7 +150,8 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
-        let read = Appender::block(self, number)?.or_else(|| self.view.retention().read_pruned(number));
+        let read = Appender::block(self, number).map_err(|error| error.to_string())?;
+        let read = read.or_else(|| self.view.retention().read_pruned(number));
         let decoded = read.map(|sealed| sealed.decode()).transpose();
         decoded.map_err(|error| error.to_string())
     }
@@ -172,7 +174,8 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn check_entries(&self, entries: Vec<Bytes>, members: Members) -> BoxFuture<'static, Result<(), String>> {
-        self.node.check_entries(&self.rules(), &entries, members)
+        let checked = self.node.check_entries(&self.rules(), &entries, members);
+        Box::pin(async move { checked.await.map_err(|error| Excerpt::message(error).into()) })
     }
 
     fn create_next_block(&self, batch: Vec<Envelope>) -> Block {

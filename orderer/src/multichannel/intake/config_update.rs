@@ -13,6 +13,7 @@ use protos::ChannelId;
 use protos::envelope::{OpenError, Opened};
 use protos::wire::common::{HeaderType, Status};
 
+use crate::cause::{BoxedError, cause};
 use crate::multichannel::chain_support::ChainSupport;
 use crate::multichannel::error::UpdateError;
 use crate::multichannel::health::Health;
@@ -32,21 +33,19 @@ struct ConfigUpdate {
 impl ConfigUpdate {
     fn open(envelope: Bytes) -> Result<Self, UpdateError> {
         let opened = processor::open(envelope).map_err(|error| match error {
-            ProcessError::Unreadable(OpenError::Envelope(source)) => {
-                UpdateError::Unreadable(source.to_string())
-            }
+            ProcessError::Unreadable(OpenError::Envelope(source)) => UpdateError::Unreadable(cause(source)),
             ProcessError::Unreadable(source) => invalid(format!("bad header: {source}")),
-            other => invalid(other.to_string()),
+            other => invalid(other),
         })?;
         let header = &opened.channel_header;
         if header.r#type != HeaderType::ConfigUpdate as i32 {
             return Err(invalid(format!("bad type: {}", header.r#type)));
         }
         if header.channel_id.is_empty() {
-            return Err(invalid("bad header: empty channel id".to_owned()));
+            return Err(invalid("bad header: empty channel id"));
         }
         check_update_envelope(&opened.data).map_err(|error| invalid(format!("config update {error}")))?;
-        let update = Update::read(opened.data.clone()).map_err(|error| invalid(error.to_string()))?;
+        let update = Update::read(opened.data.clone()).map_err(invalid)?;
         Ok(Self {
             channel: update.channel().to_owned(),
             opened,
@@ -54,8 +53,8 @@ impl ConfigUpdate {
     }
 }
 
-fn invalid(reason: String) -> UpdateError {
-    UpdateError::InvalidEnvelope(reason)
+fn invalid(error: impl Into<BoxedError>) -> UpdateError {
+    UpdateError::InvalidEnvelope(cause(error))
 }
 
 impl Manager {
@@ -92,12 +91,12 @@ impl Manager {
             let checked = tokio::task::spawn_blocking(move || manager.check_update(&checked, opened));
             let checked = checked
                 .await
-                .map_err(|error| UpdateError::Internal(error.to_string()))?;
+                .map_err(|error| UpdateError::Internal(cause(error)))?;
             match checked {
                 Err(ProcessError::MembersUnknown) if Instant::now() < until => {
                     tokio::time::sleep(MEMBERS_PAUSE).await;
                 }
-                checked => return checked.map_err(|error| refused(channel.id(), error.to_string())),
+                checked => return checked.map_err(|error| refused(channel.id(), error)),
             }
         }
     }
@@ -117,9 +116,9 @@ impl Manager {
     }
 }
 
-fn refused(channel: &ChannelId, reason: String) -> UpdateError {
+fn refused(channel: &ChannelId, error: impl Into<BoxedError>) -> UpdateError {
     UpdateError::Refused {
         channel: channel.clone(),
-        reason,
+        source: cause(error),
     }
 }

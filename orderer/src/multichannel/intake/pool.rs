@@ -187,19 +187,18 @@ fn check_together(checker: &dyn Checker, batches: Vec<QueuedBatch>) {
             continue;
         }
         let result = check(checker, slice::from_ref(batch), slice::from_mut(request));
-        if let (Err(panic), Some(request)) = (result, request.take()) {
-            (request.then)(Err(CheckError::Panicked(panic)));
+        if let (Err(error), Some(request)) = (result, request.take()) {
+            (request.then)(Err(error));
         }
     }
 }
 
-/// Checks batches together, and completes each request as soon as its results are known. The error is the text of a
-/// panic.
+/// Checks batches together, and completes each request as soon as its results are known.
 fn check(
     checker: &dyn Checker,
     batches: &[Vec<Bytes>],
     requests: &mut [Option<CheckRequest>],
-) -> Result<(), String> {
+) -> Result<(), CheckError> {
     let began = Instant::now();
     let mut report = |index: usize, verdicts: Verdicts| {
         if let Some(request) = requests.get_mut(index).and_then(Option::take) {
@@ -208,7 +207,7 @@ fn check(
     };
     let checking = || checker.check_all(batches, SystemTime::now(), &mut report);
     // Results of a batch that is half done are dropped with it.
-    catch_unwind(AssertUnwindSafe(checking)).map_err(|panic| panic_text(&*panic))
+    catch_unwind(AssertUnwindSafe(checking)).map_err(|panic| CheckError::Panicked(panic_text(&*panic)))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use consensus::{TicketError, Tickets};
 use futures::StreamExt as _;
 use protos::{BlockNumber, ChannelId};
 
-use crate::telemetry::{EnvelopeTrace, Telemetry};
+use crate::telemetry::{EnvelopeLost, EnvelopeTrace, Telemetry};
 
 /// A traced envelope that its chain has accepted.
 pub struct TracedEnvelope {
@@ -29,10 +29,6 @@ impl TracedEnvelope {
     }
 }
 
-fn outcome(result: Option<&Result<BlockNumber, TicketError>>) -> Result<BlockNumber, String> {
-    match result {
-        Some(Ok(number)) => Ok(*number),
-        Some(Err(error)) => Err(error.to_string()),
-        None => Err("the chain is gone".to_owned()),
-    }
+fn outcome(result: Option<&Result<BlockNumber, TicketError>>) -> Result<BlockNumber, EnvelopeLost> {
+    Ok(result.ok_or(EnvelopeLost::ChainGone)?.clone()?)
 }

@@ -46,10 +46,9 @@ impl Manager {
     ) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
         self.check_joinable(&join.channel)?;
-        let block =
-            JoinBlock::read(&join.block).map_err(|error| JoinError::InvalidBlock(error.to_string()))?;
+        let block = JoinBlock::read(&join.block).map_err(JoinError::invalid)?;
         let recent = self.node.cluster.fetch_recent(block, at).await;
-        let recent = recent.map_err(JoinError::Refused)?;
+        let recent = recent.map_err(JoinError::refused)?;
         // A chain of which nothing would be left out stays one that older programs can open.
         let has_gaps = std::iter::zip(0.., &recent.blocks).any(|(place, block)| block.number().0 != place);
         self.join_checked(join, has_gaps.then_some(recent)).await
@@ -87,9 +86,7 @@ impl Manager {
                 None => manager.join_blocking(&join),
             }
         });
-        joined
-            .await
-            .map_err(|error| JoinError::Internal(error.to_string()))?
+        joined.await.map_err(JoinError::internal)?
     }
 
     fn join_blocking(&self, join: &CheckedJoin) -> Result<JoinedChannel, JoinError> {
@@ -97,9 +94,7 @@ impl Manager {
         // A ledger that was copied there while the node runs must not be removed.
         let existed = self.ledgers.channels().contains(name);
         let bytes = Bytes::from(join.block.encode_to_vec());
-        self.joins
-            .save(name, &bytes)
-            .map_err(|error| JoinError::Internal(error.to_string()))?;
+        self.joins.save(name, &bytes).map_err(JoinError::internal)?;
         Ok(JoinedChannel {
             channel: self.open_joined(name, existed, || self.join_ledger(name, join))?,
             role: join.role,
@@ -109,21 +104,17 @@ impl Manager {
 
     /// Needs no join file: the ledger has a config from its first moment.
     fn join_at_tip(&self, name: &ChannelId, recent: &RecentBlocks) -> Result<JoinedChannel, JoinError> {
-        let internal = |error: &dyn std::fmt::Display| JoinError::Internal(error.to_string());
-        let role = self.node.role(&recent.config).map_err(JoinError::Refused)?;
+        let role = self.node.role(&recent.config).map_err(JoinError::refused)?;
         if role == ConfiguredRole::Alone {
             let reason =
                 "a solo channel cannot be joined at a recent block: two nodes would order it, each by itself";
-            return Err(JoinError::Refused(reason.to_owned()));
+            return Err(JoinError::refused(reason));
         }
         let (single, consecutive) = recent.split();
         let created = self.ledgers.create_pruned(name, single, consecutive);
-        created.map_err(|error| internal(&error))?;
+        created.map_err(JoinError::internal)?;
         let open = || {
-            let store = self
-                .ledgers
-                .open_channel(name)
-                .map_err(|error| internal(&error))?;
+            let store = self.ledgers.open_channel(name).map_err(JoinError::internal)?;
             Ok(ChainSupport::open(name.clone(), store, None, &self.node))
         };
         Ok(JoinedChannel {
@@ -140,12 +131,12 @@ impl Manager {
         keeps_ledger: bool,
         open: impl FnOnce() -> Result<Arc<ChainSupport>, JoinError>,
     ) -> Result<Arc<ChainSupport>, JoinError> {
-        let opened = catch_panic(open).map_err(JoinError::Internal).flatten();
+        let opened = catch_panic(open).map_err(JoinError::internal).flatten();
         let channel = opened.inspect_err(|_| self.undo_join(name, keeps_ledger))?;
         if let Health::Quarantined(reason) = channel.health() {
             drop(channel);
             self.undo_join(name, keeps_ledger);
-            return Err(JoinError::Internal(reason));
+            return Err(JoinError::internal(reason));
         }
         self.keep(&channel);
         self.lost.lock().remove(name);
@@ -158,21 +149,17 @@ impl Manager {
         channel: &ChannelId,
         join: &CheckedJoin,
     ) -> Result<Arc<ChainSupport>, JoinError> {
-        let internal = |error: &dyn std::fmt::Display| JoinError::Internal(error.to_string());
         if join.channel != *channel {
             let reason = format!("it is for channel {}", join.channel);
-            return Err(JoinError::InvalidBlock(reason));
+            return Err(JoinError::invalid(reason));
         }
-        let mut store = self
-            .ledgers
-            .open_channel(channel)
-            .map_err(|error| internal(&error))?;
+        let mut store = self.ledgers.open_channel(channel).map_err(JoinError::internal)?;
         log_recovery(channel, store.recovery());
         if join.number() == BlockNumber::GENESIS {
             put_genesis(&mut store, &join.block)?;
         }
         let join = PendingJoin {
-            block: JoinBlock::read(&join.block).map_err(|error| internal(&error))?,
+            block: JoinBlock::read(&join.block).map_err(JoinError::internal)?,
             files: self.joins.clone(),
         };
         Ok(ChainSupport::open(channel.clone(), store, Some(join), &self.node))
@@ -182,7 +169,7 @@ impl Manager {
     fn undo_join(&self, channel: &ChannelId, keeps_ledger: bool) {
         self.node.metrics.forget_channel(channel);
         let removed = if keeps_ledger {
-            self.joins.remove(channel).map_err(|error| error.to_string())
+            self.joins.remove(channel).map_err(Into::into)
         } else {
             self.remove_ledger(channel)
         };
@@ -194,17 +181,16 @@ impl Manager {
 
 /// Writes the genesis block, unless the ledger has it already.
 fn put_genesis(store: &mut BlockStore, join: &Block) -> Result<(), JoinError> {
-    let internal = |error: &dyn std::fmt::Display| JoinError::Internal(error.to_string());
-    let genesis = SealedBlock::seal(join).map_err(|error| internal(&error))?;
+    let genesis = SealedBlock::seal(join).map_err(JoinError::internal)?;
     if store.next_number() == BlockNumber::GENESIS {
-        store.append(&genesis).map_err(|error| internal(&error))?;
-        return store.sync().map(drop).map_err(|error| internal(&error));
+        store.append(&genesis).map_err(JoinError::internal)?;
+        return store.sync().map(drop).map_err(JoinError::internal);
     }
     let first = store.reader().get(BlockNumber::GENESIS);
-    let first = first.map_err(|error| internal(&error))?;
+    let first = first.map_err(JoinError::internal)?;
     if first.is_none_or(|first| first.hash() != genesis.hash()) {
         let reason = "the channel's ledger begins with another block";
-        return Err(JoinError::Refused(reason.to_owned()));
+        return Err(JoinError::refused(reason));
     }
     Ok(())
 }

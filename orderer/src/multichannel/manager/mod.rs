@@ -30,6 +30,7 @@ use tokio::sync::Mutex;
 
 use super::LOGGER;
 use super::chain_support::ChainSupport;
+use super::error::CleanupError;
 use super::join_files::JoinFiles;
 use super::node_context::NodeContext;
 use crate::cluster::Receivers;
@@ -91,23 +92,21 @@ impl Manager {
     }
 
     /// Removes a channel's ledger and all else that is kept of it, durably.
-    fn remove_ledger(&self, channel: &ChannelId) -> Result<(), String> {
+    fn remove_ledger(&self, channel: &ChannelId) -> Result<(), CleanupError> {
         let forget = |channel: &ChannelId| forget_rest(channel, &self.joins, &self.node);
         let began = Instant::now();
         loop {
-            match self.ledgers.remove_with(channel, &forget) {
+            match self.ledgers.remove_with(channel, &|channel| Ok(forget(channel)?)) {
                 Ok(()) => return Ok(()),
                 // A channel in quarantine may have had no ledger.
                 Err(LedgerRemoveError::Unknown { .. }) => {
-                    let forgotten = self.ledgers.forget_index(channel);
-                    return forgotten
-                        .map_err(|error| error.to_string())
-                        .and_then(|()| forget(channel));
+                    self.ledgers.forget_index(channel)?;
+                    return forget(channel);
                 }
                 Err(LedgerRemoveError::StillOpen { .. }) if began.elapsed() < RELEASE_TIME_MAX => {
                     std::thread::sleep(RELEASE_PAUSE);
                 }
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error.into()),
             }
         }
     }
@@ -196,19 +195,22 @@ fn log_recovery(channel: &ChannelId, recovery: &Recovery) {
 }
 
 /// Deletes what is kept of a removed channel beside its ledger. May be done twice.
-fn forget_rest(channel: &ChannelId, joins: &JoinFiles, node: &NodeContext) -> Result<(), String> {
+fn forget_rest(channel: &ChannelId, joins: &JoinFiles, node: &NodeContext) -> Result<(), CleanupError> {
     for consenter in node.consenters.consenters() {
-        consenter.remove_channel(channel)?;
+        consenter
+            .remove_channel(channel)
+            .map_err(CleanupError::Consenter)?;
     }
-    joins
-        .remove(channel)
-        .map_err(|error| format!("its join file: {error}"))
+    Ok(joins.remove(channel)?)
 }
 
-/// Runs `open`; the error is the text of its panic.
-fn catch_panic<T>(open: impl FnOnce() -> T) -> Result<T, String> {
+#[derive(Debug, thiserror::Error)]
+#[error("panic: {0}")]
+struct Panic(String);
+
+fn catch_panic<T>(open: impl FnOnce() -> T) -> Result<T, Panic> {
     // The closure shares only the ledger factory with others, whose lock is taken for whole steps.
-    catch_unwind(AssertUnwindSafe(open)).map_err(|panic| format!("panic: {}", panic_text(&*panic)))
+    catch_unwind(AssertUnwindSafe(open)).map_err(|panic| Panic(panic_text(&*panic)))
 }
 
 #[cfg(test)]

@@ -15,9 +15,10 @@ use protos::block::Hash;
 use protos::{BlockNumber, ChannelId};
 
 use super::{Manager, RELEASE_TIME_MAX};
+use crate::cause::cause;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::ChainSupport;
-use crate::multichannel::error::RemoveError;
+use crate::multichannel::error::{CleanupError, RemoveError};
 use crate::multichannel::health::Health;
 use crate::multichannel::view::View;
 
@@ -39,16 +40,18 @@ impl Manager {
         });
         removing
             .await
-            .map_err(|error| RemoveError::Failed(error.to_string()))?
+            .map_err(|error| RemoveError::Failed(cause(error)))?
     }
 
     /// Lets the consenters keep what they owe to other nodes, which may go on with the channel.
-    fn retire(&self, channel: &ChainSupport) -> Result<(), String> {
+    fn retire(&self, channel: &ChainSupport) -> Result<(), CleanupError> {
         let Some(chain) = channel.view().and_then(|view| removed_chain(view)) else {
             return Ok(()); // nothing identifies it
         };
         for consenter in self.node.consenters.consenters() {
-            consenter.retire_channel(channel.id(), chain.clone())?;
+            consenter
+                .retire_channel(channel.id(), chain.clone())
+                .map_err(CleanupError::Consenter)?;
         }
         Ok(())
     }
@@ -77,19 +80,19 @@ impl Manager {
             drop(channel);
             manager.remove_ledger(&name)
         });
-        let removed = removed.await;
         match removed
-            .map_err(|error| error.to_string())
-            .and_then(|removed| removed)
+            .await
+            .map_err(cause)
+            .and_then(|removed| removed.map_err(cause))
         {
             Ok(()) => {
                 self.forget(name);
                 Ok(())
             }
-            Err(reason) => {
-                let health = Health::HalfRemoved(reason.clone());
+            Err(error) => {
+                let health = Health::HalfRemoved(error.to_string());
                 self.keep(&ChainSupport::in_health(name.clone(), &self.node, &health));
-                Err(RemoveError::Failed(reason))
+                Err(RemoveError::Failed(error))
             }
         }
     }

@@ -71,7 +71,7 @@ impl Manager {
         let location = options.location.clone();
         let unusable = |source| joins_error(&location, source);
         let joins = JoinFiles::open(&location).map_err(unusable)?;
-        let ledgers = open_ledgers(options, &|channel| forget_rest(channel, &joins, &node))?;
+        let ledgers = open_ledgers(options, &|channel| Ok(forget_rest(channel, &joins, &node)?))?;
         let join_files = joins.load().map_err(unusable)?;
         let manager = Self {
             ledgers: Arc::new(ledgers),
@@ -156,8 +156,7 @@ impl Manager {
 
     fn try_join(&self, file: JoinFile) -> Result<Arc<ChainSupport>, JoinError> {
         let JoinFile { channel, block } = file;
-        let block = block.map_err(JoinError::InvalidBlock)?;
-        let join = CheckedJoin::check(block, &self.node, SystemTime::now())?;
+        let join = CheckedJoin::check(block?, &self.node, SystemTime::now())?;
         self.join_ledger(&channel, &join)
     }
 

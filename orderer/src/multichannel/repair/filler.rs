@@ -6,7 +6,7 @@ use configtx::Bundle;
 use consensus::WriteError;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ledger::BlockReader;
+use ledger::{BlockReader, ReadError};
 use parking_lot::Mutex;
 use protos::block::last_config;
 use protos::{BlockNumber, ChannelId, SealedBlock};
@@ -17,6 +17,7 @@ use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, Tip};
 use crate::cluster::onboarding;
 use crate::multichannel::cluster_services::ClusterServices;
+use crate::multichannel::error::RepairError;
 use crate::multichannel::view::View;
 
 /// Fetches lost blocks from other orderers, and verifies them.
@@ -34,8 +35,8 @@ impl GapFetch<'_> {
     /// Passes each block to `fill` on the calling thread, and returns when the fetch has ended.
     pub(in crate::multichannel) fn run(
         self,
-        mut fill: impl FnMut(&SealedBlock) -> Result<(), String>,
-    ) -> Result<(), String> {
+        mut fill: impl FnMut(&SealedBlock) -> Result<(), RepairError>,
+    ) -> Result<(), RepairError> {
         let (blocks, mut received) = mpsc::unbounded_channel();
         let fetching = self.others.fetch_gap(onboarding::Gap {
             appender: Arc::new(GapFiller::new(self.view.reader().clone(), self.after, blocks)?),
@@ -52,12 +53,12 @@ impl GapFetch<'_> {
         while let Some((block, written)) = received.blocking_recv() {
             let _ = written.send(fill(&block));
         }
-        result.blocking_recv().map_err(|_| "the node is stopping")?
+        Ok(result.blocking_recv().map_err(|_| RepairError::NodeStopping)??)
     }
 }
 
 /// A verified block for the repair, and where its outcome goes.
-type FetchedBlock = (SealedBlock, oneshot::Sender<Result<(), String>>);
+type FetchedBlock = (SealedBlock, oneshot::Sender<Result<(), RepairError>>);
 
 /// Hands the blocks of a gap to the thread that repairs.
 struct GapFiller {
@@ -78,7 +79,7 @@ impl GapFiller {
         reader: BlockReader,
         tip: Tip,
         blocks: mpsc::UnboundedSender<FetchedBlock>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RepairError> {
         let config = tip.height.tip().map(|number| config_at(&reader, number));
         let end = End {
             tip,
@@ -93,7 +94,10 @@ impl GapFiller {
 }
 
 /// The config that is current after block `number`, and its block.
-fn config_at(reader: &BlockReader, mut number: BlockNumber) -> Result<(BlockNumber, Arc<Bundle>), String> {
+fn config_at(
+    reader: &BlockReader,
+    mut number: BlockNumber,
+) -> Result<(BlockNumber, Arc<Bundle>), RepairError> {
     if number < reader.first() {
         // All config blocks are kept, so the last kept block names the same one.
         number = reader
@@ -102,20 +106,13 @@ fn config_at(reader: &BlockReader, mut number: BlockNumber) -> Result<(BlockNumb
             .rfind(|kept| *kept <= number)
             .unwrap_or(number);
     }
-    let decoded = read(reader, number)?
-        .decode()
-        .map_err(|error| error.to_string())?;
-    let config = last_config(&decoded).map_err(|error| error.to_string())?;
-    let block = read(reader, config)?
-        .decode()
-        .map_err(|error| error.to_string())?;
-    let bundle = Bundle::from_block(&block).map_err(|error| error.to_string())?;
+    let config = last_config(&read(reader, number)?.decode()?)?;
+    let bundle = Bundle::from_block(&read(reader, config)?.decode()?)?;
     Ok((config, Arc::new(bundle)))
 }
 
-pub(super) fn read(reader: &BlockReader, number: BlockNumber) -> Result<SealedBlock, String> {
-    let found = reader.get(number).map_err(|error| error.to_string())?;
-    found.ok_or_else(|| format!("block {number} is not in the ledger"))
+pub(super) fn read(reader: &BlockReader, number: BlockNumber) -> Result<SealedBlock, RepairError> {
+    reader.get(number)?.ok_or(RepairError::Missing(number))
 }
 
 impl Appender for GapFiller {
@@ -138,8 +135,8 @@ impl Appender for GapFiller {
         config.ok_or_else(|| write_error(end.tip.next(), "no config is in force".to_owned()))
     }
 
-    fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, String> {
-        self.reader.get(number).map_err(|error| error.to_string())
+    fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ReadError> {
+        self.reader.get(number)
     }
 
     fn append(
@@ -157,10 +154,8 @@ impl Appender for GapFiller {
         // Fails if the repair has ended, which the outcome tells.
         let _ = self.blocks.send((block, written));
         async move {
-            let outcome = outcome
-                .await
-                .unwrap_or_else(|_| Err("the repair has ended".to_owned()));
-            outcome.map_err(|reason| write_error(number, reason))
+            let outcome = outcome.await.unwrap_or(Err(RepairError::Ended));
+            outcome.map_err(|error| write_error(number, error.to_string()))
         }
         .boxed()
     }

@@ -28,6 +28,7 @@ use super::chain_support::ChainSupport;
 use super::channel_ledger::ChannelLedger;
 use super::cluster_services::ClusterServices;
 use super::damage::{DamagedBlocks, RepairSignal};
+use super::error::RepairError;
 use super::view::View;
 use super::{LOGGER, Manager};
 use crate::cluster::catchup::Tip;
@@ -41,7 +42,6 @@ const RETRY_PAUSE_FIRST: Duration = Duration::from_mins(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_hours(1);
 /// How long repairs of one channel may fail before the other channels have their turn.
 const FAILURES_TIME_MAX: Duration = Duration::from_secs(10);
-const NO_OTHERS: &str = "no other node has the channel";
 /// How often the thread checks whether the node has ended.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -133,7 +133,7 @@ impl ChannelRepair {
 
     /// Replaces all blocks that cannot be read in the file of block `number`. Answers the first block of the file and the
     /// one behind it.
-    fn repair(&self, number: BlockNumber) -> Result<(BlockNumber, BlockNumber), String> {
+    fn repair(&self, number: BlockNumber) -> Result<(BlockNumber, BlockNumber), RepairError> {
         let reader = self.view.reader();
         if let Ok(_) | Err(ReadError::Pruned { .. }) = reader.check(number) {
             return Ok((number, number.next()));
@@ -142,30 +142,21 @@ impl ChannelRepair {
             return self.repair_kept(number).map(|()| (number, number.next()));
         }
         if self.others.is_none() && self.copy(number).is_none() {
-            return Err(NO_OTHERS.to_owned());
+            return Err(RepairError::NoOthers);
         }
-        let mut repair = self
-            .ledger()?
-            .begin_repair(number)
-            .map_err(|error| error.to_string())?;
+        let mut repair = self.ledger()?.begin_repair(number)?;
         let first = repair.next_number();
-        while let Some(gap) = repair.next_gap().map_err(|error| error.to_string())? {
+        while let Some(gap) = repair.next_gap()? {
             self.fill(&mut repair, gap)?;
         }
         let end = repair.next_number();
-        self.ledger()?
-            .finish_repair(repair)
-            .map_err(|error| error.to_string())?;
+        self.ledger()?.finish_repair(repair)?;
         Ok((first, end))
     }
 
     /// Replaces one of the single blocks of a pruned chain.
-    fn repair_kept(&self, number: BlockNumber) -> Result<(), String> {
-        let replace = |block: &SealedBlock| {
-            self.ledger()?
-                .replace_kept(block)
-                .map_err(|error| error.to_string())
-        };
+    fn repair_kept(&self, number: BlockNumber) -> Result<(), RepairError> {
+        let replace = |block: &SealedBlock| Ok(self.ledger()?.replace_kept(block)?);
         let gap = Gap {
             first: number,
             end: number.next(),
@@ -182,33 +173,34 @@ impl ChannelRepair {
         self.view.reader().copy(number).or_else(archived)
     }
 
-    fn ledger(&self) -> Result<Arc<ChannelLedger>, String> {
-        let stopped = || "the channel has stopped; restart the node".to_owned();
-        self.ledger.upgrade().ok_or_else(stopped)
+    fn ledger(&self) -> Result<Arc<ChannelLedger>, RepairError> {
+        self.ledger.upgrade().ok_or(RepairError::ChannelStopped)
     }
 
     /// Of some blocks this node has another copy; the others come from other orderers.
-    fn fill(&self, repair: &mut SegmentRepair, gap: Gap) -> Result<(), String> {
+    fn fill(&self, repair: &mut SegmentRepair, gap: Gap) -> Result<(), RepairError> {
         let reader = self.view.reader();
         while repair.next_number() < gap.end {
             let first = repair.next_number();
             if let Some(block) = self.copy(first) {
-                repair.fill(&block).map_err(|error| error.to_string())?;
+                repair.fill(&block)?;
                 continue;
             }
             let mut behind = (first.0..gap.end.0).map(BlockNumber);
             let end = behind
                 .find(|number| reader.copy(*number).is_some())
                 .unwrap_or(gap.end);
-            self.fetch(Gap { first, end }, |block| {
-                repair.fill(block).map_err(|error| error.to_string())
-            })?;
+            self.fetch(Gap { first, end }, |block| Ok(repair.fill(block)?))?;
         }
         Ok(())
     }
 
-    fn fetch(&self, gap: Gap, fill: impl FnMut(&SealedBlock) -> Result<(), String>) -> Result<(), String> {
-        let others = self.others.as_ref().ok_or(NO_OTHERS)?;
+    fn fetch(
+        &self,
+        gap: Gap,
+        fill: impl FnMut(&SealedBlock) -> Result<(), RepairError>,
+    ) -> Result<(), RepairError> {
+        let others = self.others.as_ref().ok_or(RepairError::NoOthers)?;
         let reader = self.view.reader();
         let through = BlockNumber(gap.end.0.saturating_sub(1));
         // If the block behind cannot be read either, it is fetched later and must link to this one.
@@ -241,9 +233,9 @@ fn repair_each(
     channel: &ChannelId,
     damage: &DamagedBlocks,
     time_max: Duration,
-    mut repair: impl FnMut(BlockNumber) -> Result<(BlockNumber, BlockNumber), String>,
+    mut repair: impl FnMut(BlockNumber) -> Result<(BlockNumber, BlockNumber), RepairError>,
 ) -> bool {
-    let (began, known) = (Instant::now(), damage.trouble());
+    let (began, known) = (Instant::now(), damage.last_error());
     let (mut tried, mut failure) = (BTreeSet::new(), None);
     while let Some((number, reason)) = damage.next_except(&tried) {
         match repair(number) {
@@ -255,7 +247,7 @@ fn repair_each(
             }
             Err(error) => {
                 tried.insert(number);
-                if known.as_ref() != Some(&error) {
+                if known != Some(error.to_string()) {
                     tracing::error!(target: LOGGER, "channel {channel}: {reason}; it cannot be replaced: {error}");
                 }
                 failure = Some((number, error));
@@ -292,14 +284,14 @@ mod tests {
         for _ in 0..4 {
             let is_done = repair_each(&channel, &damage, Duration::ZERO, |number| {
                 tried.push(number.0);
-                Err("nobody has it".to_owned())
+                Err(RepairError::NoOthers)
             });
             assert!(!is_done);
         }
         assert_eq!(tried, [3, 5, 9, 3]);
         let is_done = repair_each(&channel, &damage, Duration::MAX, |number| {
             if number.0 == 5 {
-                Err("nobody has it".to_owned())
+                Err(RepairError::NoOthers)
             } else {
                 Ok((number, number.next()))
             }

@@ -14,6 +14,7 @@ use super::{PruneError, Pruning};
 use crate::cluster::catchup::Tip;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::multichannel::LOGGER;
+use crate::multichannel::error::RepairError;
 use crate::multichannel::repair::GapFetch;
 
 /// The delay after a failed restoration, which doubles each time. A try holds up the other channels for some seconds.
@@ -44,7 +45,7 @@ pub(super) enum RestoreError {
     #[error("the hash of the block before block {0} is unknown")]
     NoLink(BlockNumber),
     #[error("the other nodes do not send them: {0}")]
-    Fetch(String),
+    Fetch(#[source] RepairError),
     #[error(transparent)]
     Archive(#[from] ArchiveError),
 }
@@ -191,9 +192,9 @@ impl Pruning {
         let mut restoration = archive.restore(lost, &hash);
         let fetched = fetch.run(|block| {
             if restoration.is_complete() {
-                return Err("the object is complete".to_owned());
+                return Err(RepairError::Ended);
             }
-            restoration.push(block).map_err(|error| error.to_string())
+            Ok(restoration.push(block)?)
         });
         if !restoration.is_complete() {
             fetched.map_err(RestoreError::Fetch)?;

@@ -20,7 +20,7 @@ use crate::api::admin::Registrar as _;
 use crate::config::{Config, DiskGuard, General, ServerTls};
 use crate::multichannel::{ChannelRole, Manager};
 use crate::server::key_rotation::new_key_files;
-use crate::tls::{OwnPair, OwnPairs, files};
+use crate::tls::{OwnPair, OwnPairs, TlsError, files};
 
 const DAY_SECONDS: i64 = 24 * 3600;
 /// Warn below this free space,
@@ -257,13 +257,16 @@ fn first_file(folder: &Path) -> io::Result<PathBuf> {
 }
 
 /// The first certificate of `file`.
-fn first_of(file: &Path) -> Result<CertificateDer<'static>, String> {
-    let chain = files::certificates(file).map_err(|error| error.to_string())?;
+fn first_of(file: &Path) -> Result<CertificateDer<'static>, TlsError> {
+    let chain = files::certificates(file)?;
     chain.into_iter().next().ok_or_else(|| unusable(file))
 }
 
-fn unusable(file: &Path) -> String {
-    format!("{} has no X.509 certificate", file.display())
+fn unusable(file: &Path) -> TlsError {
+    TlsError::Broken {
+        file: file.to_owned(),
+        what: "it has no X.509 certificate".to_owned(),
+    }
 }
 
 /// Describes `leaf`, which is in `file` or was.
@@ -272,7 +275,7 @@ fn certificate(
     file: &Path,
     leaf: &CertificateDer<'_>,
     now: SystemTime,
-) -> Result<Certificate, String> {
+) -> Result<Certificate, TlsError> {
     let (_, leaf) = X509Certificate::from_der(leaf).map_err(|_| unusable(file))?;
     let end = leaf.validity().not_after.timestamp();
     let now = now
@@ -346,7 +349,7 @@ mod tests {
     fn a_file_that_is_none_is_named() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("server.crt");
-        let error = first_of(&file).unwrap_err();
+        let error = first_of(&file).unwrap_err().to_string();
         assert!(error.contains("server.crt"), "{error}");
         assert!(first_file(folder.path()).is_err());
     }

@@ -54,10 +54,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // From here on the lock of the logs does that.
     let logs = StoppedLogs::open(config).map_err(Failure::new)?;
     drop(usage);
-    let (ledgers, own) = (
-        folder.open()?,
-        OwnKey::read(&config.general).map_err(Failure::new)?,
-    );
+    let (ledgers, own) = (folder.open()?, OwnKey::read(&config.general)?);
     let mut channels = logs.accept_copy().map_err(Failure::new)?;
     for channel in folder.channels()? {
         match accept_loss(&ledgers, &logs, &own, &channel) {

@@ -6,6 +6,21 @@ use std::path::PathBuf;
 use ledger::{Damage, InspectedRecord, Inspection, ReadError, RecordLocation};
 use protos::{BlockNumber, Height, SealedBlock};
 
+/// Why the next block is not available.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BlockError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("{0}")]
+    Corrupt(Damage),
+    #[error("blocks {from} to {to} are missing before {}", .file.display())]
+    Missing {
+        file: PathBuf,
+        from: BlockNumber,
+        to: BlockNumber,
+    },
+}
+
 /// An [`Inspection`] that keeps blocks back until they are known to be durable.
 pub(super) struct DurableReader {
     inspection: Inspection,
@@ -74,29 +89,20 @@ impl DurableReader {
     }
 
     /// The next block; an error if blocks before it are damaged or missing.
-    pub(super) fn next_block(&mut self) -> Result<Option<SealedBlock>, String> {
-        match self.next().map_err(|error| error.to_string())? {
+    pub(super) fn next_block(&mut self) -> Result<Option<SealedBlock>, BlockError> {
+        match self.next()? {
             None => Ok(None),
             Some(InspectedRecord::Block { block, .. }) => Ok(Some(block)),
             Some(InspectedRecord::Damaged(part)) => {
                 // Later records show whether this write was finished.
-                while self
-                    .inspection
-                    .next()
-                    .transpose()
-                    .map_err(|error| error.to_string())?
-                    .is_some()
-                {}
+                while self.inspection.next().transpose()?.is_some() {}
                 if !part.is_in_newest_file || part.damage.block.0 < self.vouched().0 {
-                    return Err(part.damage.to_string());
+                    return Err(BlockError::Corrupt(part.damage));
                 }
                 self.unfinished = Some(part.damage);
                 Ok(None)
             }
-            Some(InspectedRecord::Missing { file, from, to }) => Err(format!(
-                "blocks {from} to {to} are missing before {}",
-                file.display()
-            )),
+            Some(InspectedRecord::Missing { file, from, to }) => Err(BlockError::Missing { file, from, to }),
         }
     }
 }

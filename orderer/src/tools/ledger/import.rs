@@ -85,7 +85,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     if members.dry_run {
         let own = folder.config.as_ref().map(|config| OwnKey::read(&config.general));
-        let own = own.transpose().map_err(Failure::new)?;
+        let own = own.transpose()?;
         return describe(None, own.as_ref(), &mut next);
     }
     let factory = folder.open()?;

@@ -79,16 +79,25 @@ impl fmt::Display for StoppedAt {
     }
 }
 
-impl FromStr for StoppedAt {
-    type Err = String;
+/// Why a value of `--all-stopped-at` is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StoppedAtError {
+    #[error("{0:?} should be CHANNEL@HEIGHT@HASH, as --dry-run prints it")]
+    Form(String),
+    #[error(transparent)]
+    Channel(#[from] protos::id::ChannelIdError),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let form = || format!("{text:?} should be CHANNEL@HEIGHT@HASH, as --dry-run prints it");
+impl FromStr for StoppedAt {
+    type Err = StoppedAtError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let form = || StoppedAtError::Form(text.to_owned());
         let words: Vec<_> = text.split('@').collect();
         let [channel, height, hash] = <[&str; 3]>::try_from(words).map_err(|_| form())?;
         let is_hash = hash.len() == HASH_DIGITS && hash.chars().all(|digit| digit.is_ascii_hexdigit());
         Ok(Self {
-            channel: ChannelId::parse(channel).map_err(|error| error.to_string())?,
+            channel: ChannelId::parse(channel)?,
             height: height.parse().map_err(|_| form())?,
             hash: is_hash.then(|| hash.to_ascii_lowercase()).ok_or_else(form)?,
         })
@@ -105,12 +114,12 @@ pub(super) struct OwnKey {
 
 impl OwnKey {
     /// Reads the certificates in the settings.
-    pub(super) fn read(general: &General) -> Result<Self, String> {
+    pub(super) fn read(general: &General) -> Result<Self, Failure> {
         let enrolment = local_msp::own_certificate(general).ok();
         let listener = general.cluster_server_certificate().map(|file| {
-            let chain = files::certificates(file).map_err(|error| error.to_string())?;
+            let chain = files::certificates(file).map_err(Failure::new)?;
             let key = chain.first().map(|leaf| TlsKey::of_der(leaf)).transpose();
-            key.map_err(|error| format!("{}: {error}", file.display()))
+            key.map_err(|error| Failure::new(format!("{}: {error}", file.display())))
         });
         Ok(Self {
             listener: listener.transpose()?.flatten(),
@@ -198,11 +207,10 @@ impl<'a> Logs<'a> {
         must_be_told: bool,
     ) -> Result<Self, Failure> {
         foreign::refuse(config).map_err(Failure::new)?;
-        let kept = StoppedLogs::open(config);
         Ok(Self {
             arguments,
-            own: OwnKey::read(&config.general).map_err(Failure::new)?,
-            kept: kept.map_err(Failure::new)?,
+            own: OwnKey::read(&config.general)?,
+            kept: StoppedLogs::open(config).map_err(Failure::new)?,
             must_be_told,
         })
     }

@@ -61,7 +61,7 @@ pub(super) fn run(
     })?;
     refuse_same(&source.location, target)?;
     if members.dry_run {
-        let own = OwnKey::read(&config.general).map_err(Failure::new)?;
+        let own = OwnKey::read(&config.general)?;
         let mut channels = source.channels.iter();
         channels.try_for_each(|channel| source.describe(channel, &own))?;
         source.tell_of_left_out(json);

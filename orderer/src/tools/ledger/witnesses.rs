@@ -139,7 +139,7 @@ fn open_index(location: &Path, copies: &Path, report: &mut Report) -> Result<Opt
     copy(&from, &to)?;
     match SledIndex::open_beside(&to, location.join(OLDER_INDEX)) {
         Ok(index) => Ok(Some(index)),
-        Err(error) if error.is_outdated() => {
+        Err(error @ ledger::index::IndexError::Outdated) => {
             let note = format!("{error}: the next start builds it again from the blocks");
             report.notes.push(note);
             Ok(None)

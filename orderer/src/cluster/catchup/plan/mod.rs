@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use protos::{BlockNumber, Height, SealedBlock};
 
+use crate::cause::cause;
 use source::{Source, State};
 pub use source::{SourceError, SourceId};
 
@@ -69,7 +70,7 @@ pub enum Goal {
 
 /// What the driver must do. A source does one thing at a time. After [`Close`](Self::Close), results of earlier actions
 /// are not reported.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 #[must_use]
 pub enum Action {
     /// Ask for its height; report with [`Plan::says_height`] or [`Plan::failed`].
@@ -214,7 +215,7 @@ impl Plan {
         let bytes = block.bytes().len();
         if bytes > self.limits.block_bytes_max {
             let what = format!("block {got} has {bytes} bytes");
-            return self.failed(id, SourceError::Malformed(what), now);
+            return self.failed(id, SourceError::Malformed(cause(what)), now);
         }
         fetch.next = due.next();
         fetch.reading = None;
@@ -272,7 +273,7 @@ impl Plan {
         self.advance_missing();
         if let (Some(liar), Some(fault)) = (liar, fault) {
             self.actions.push(Action::FindFork(liar));
-            self.failed(liar, SourceError::BadBlock(fault), now);
+            self.failed(liar, SourceError::bad_block(fault), now);
         }
     }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 use protos::{BlockNumber, Height};
 use sdk::Backoff;
 
+use crate::cause::{BoxedError, Cause, cause};
+
 /// Pause after the first failure of a source; it doubles with each further one.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Longest pause of a source that has lied.
@@ -18,10 +20,10 @@ const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(100);
 pub struct SourceId(pub usize);
 
 /// The fault of a source.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum SourceError {
     #[error("{0}")]
-    Unreachable(String),
+    Unreachable(#[source] Cause),
     /// It refuses to serve this node.
     #[error("it answers FORBIDDEN: this node may not read the channel")]
     Forbidden,
@@ -32,7 +34,7 @@ pub enum SourceError {
     #[error("it answers {0}")]
     Status(&'static str),
     #[error("{0}")]
-    Broken(String),
+    Broken(#[source] Cause),
     /// It ended a stream before the last requested block.
     #[error("it ended the stream early")]
     EndedEarly,
@@ -64,16 +66,20 @@ pub enum SourceError {
     },
     /// It sent something else than a block, or too large a block.
     #[error("it sent no usable block: {0}")]
-    Malformed(String),
+    Malformed(#[source] Cause),
     /// It sent an invalid block.
     #[error("{0}")]
-    BadBlock(String),
+    BadBlock(#[source] Cause),
     /// It is this node.
     #[error("it is this node")]
     Itself,
 }
 
 impl SourceError {
+    pub(crate) fn bad_block(error: impl Into<BoxedError>) -> Self {
+        Self::BadBlock(cause(error))
+    }
+
     /// True for faults that no honest orderer has.
     pub fn is_lie(&self) -> bool {
         matches!(
@@ -207,7 +213,7 @@ impl Source {
     }
 
     fn rest(&self, trouble: &SourceError, retry_pause: Duration) -> Duration {
-        if *trouble == SourceError::Itself {
+        if matches!(trouble, SourceError::Itself) {
             return Duration::MAX;
         }
         let (first, max) = if trouble.is_lie() {

@@ -6,12 +6,14 @@ use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
 use consensus::Requirements;
 use protos::envelope::Opened;
+use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock, block};
 use sdk::history::HistoryError;
 
 use super::newest;
 use crate::cluster::catchup::link::{Link, within};
 use crate::cluster::catchup::verifier::requires_quorum;
+use crate::cluster::onboarding::error::ProofError;
 
 /// The blocks are held in memory until all are proven. This is enough for 500 configs behind blocks of 2 MB.
 pub(super) const BYTES_MAX: usize = 1 << 30;
@@ -33,8 +35,11 @@ pub(super) struct History {
     pub(super) lacks_newest: bool,
 }
 
-/// The error says what is wrong with the orderer.
-pub(super) async fn fetch(link: &Link, genesis: &SealedBlock, tip: BlockNumber) -> Result<History, String> {
+pub(super) async fn fetch(
+    link: &Link,
+    genesis: &SealedBlock,
+    tip: BlockNumber,
+) -> Result<History, ProofError> {
     let mut blocks = walk_back(link, tip).await?;
     blocks.reverse();
     let history = verify_off_task(genesis, blocks).await?;
@@ -53,28 +58,27 @@ pub(super) async fn fetch(link: &Link, genesis: &SealedBlock, tip: BlockNumber) 
     })
 }
 
-async fn verify_off_task(genesis: &SealedBlock, later: Vec<SealedBlock>) -> Result<History, String> {
+async fn verify_off_task(genesis: &SealedBlock, later: Vec<SealedBlock>) -> Result<History, ProofError> {
     let genesis = genesis.clone();
-    let verified = tokio::task::spawn_blocking(move || verify(genesis, later)).await;
-    verified.map_err(|error| error.to_string())?
+    tokio::task::spawn_blocking(move || verify(genesis, later)).await?
 }
 
 /// From `tip` down to block 1, by the config block that each block names.
-async fn walk_back(link: &Link, tip: BlockNumber) -> Result<Vec<SealedBlock>, String> {
+async fn walk_back(link: &Link, tip: BlockNumber) -> Result<Vec<SealedBlock>, ProofError> {
     let (mut blocks, mut bytes, mut at) = (Vec::new(), 0, tip);
     let mut looks_back = true;
     while at != BlockNumber::GENESIS {
         let fetched = within(link.pull_timeout(), link.block(at)).await;
-        let fetched = fetched.map_err(|trouble| format!("block {at}: {trouble}"))?;
+        let fetched = fetched.map_err(|source| ProofError::Block { number: at, source })?;
         if fetched.number() != at {
-            return Err(format!("it sent block {} for block {at}", fetched.number()));
+            return Err(ProofError::WrongBlock {
+                due: at,
+                got: fetched.number(),
+            });
         }
         bytes += fetched.bytes().len();
         if bytes > BYTES_MAX {
-            let most = BYTES_MAX >> 20;
-            return Err(format!(
-                "its config blocks and those before them exceed {most} MiB: join without --recent"
-            ));
+            return Err(too_large("config blocks and those before them"));
         }
         looks_back &= tip.0 - at.0 < LOOK_BACK_MAX && !has_consenter_metadata(&fetched);
         let before = BlockNumber(at.0 - 1);
@@ -89,10 +93,10 @@ async fn walk_back(link: &Link, tip: BlockNumber) -> Result<Vec<SealedBlock>, St
     Ok(blocks)
 }
 
-fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, String> {
+fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, ProofError> {
     let mut chain = ChainVerifier::default();
-    let first = chain.check(&genesis).map_err(|error| error.to_string())?;
-    let config = first.ok_or("block 0 has no config")?;
+    let first = chain.check(&genesis)?;
+    let config = first.ok_or(ProofError::NoConfig)?;
     let mut history = History {
         tip: genesis.clone(),
         blocks: vec![genesis],
@@ -108,12 +112,10 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Stri
             return Err(HistoryError::OtherChannel {
                 number: block.number(),
             }
-            .to_string());
+            .into());
         }
         chain.jump_to(&block);
-        let (block, _) = chain
-            .check_for_storage(&block)
-            .map_err(|error| error.to_string())?;
+        let (block, _) = chain.check_for_storage(&block)?;
         if !has_quorum {
             history.signed_alone.push(block.clone());
         }
@@ -127,9 +129,24 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Stri
     Ok(history)
 }
 
-pub(super) fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, String> {
-    let decoded = sealed.decode().map_err(|error| error.to_string())?;
-    block::last_config(&decoded).map_err(|error| format!("block {}: {error}", sealed.number()))
+pub(super) fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, ProofError> {
+    let number = sealed.number();
+    block::last_config(&decode(sealed)?).map_err(|source| ProofError::Metadata { number, source })
+}
+
+pub(super) fn decode(sealed: &SealedBlock) -> Result<Block, ProofError> {
+    let number = sealed.number();
+    sealed
+        .decode()
+        .map_err(|source| ProofError::Undecodable { number, source })
+}
+
+pub(super) fn too_large(blocks: &'static str) -> ProofError {
+    let mebibytes_max = BYTES_MAX >> 20;
+    ProofError::TooLarge {
+        blocks,
+        mebibytes_max,
+    }
 }
 
 fn has_consenter_metadata(sealed: &SealedBlock) -> bool {

@@ -30,8 +30,8 @@ use futures::{Stream, StreamExt as _};
 use protos::{BlockNumber, SealedBlock};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::error::{FetchError, ProofError};
 use super::{JoinBlock, LOGGER, genesis};
-use crate::cluster::NEXT;
 use crate::cluster::catchup::Puller;
 use crate::cluster::catchup::link::{Link, within};
 use crate::cluster::catchup::plan::SourceError;
@@ -67,15 +67,14 @@ impl RecentBlocks {
 }
 
 /// Fetches from the orderers that `join` lists. The tip is `at`, or else the newest block of one of them.
-///
-/// # Errors
-/// Why no block is proven, and what to do, for operators.
-pub async fn fetch(puller: Arc<Puller>, join: JoinBlock, at: Option<Anchor>) -> Result<RecentBlocks, String> {
+pub async fn fetch(
+    puller: Arc<Puller>,
+    join: JoinBlock,
+    at: Option<Anchor>,
+) -> Result<RecentBlocks, FetchError> {
     if let Some(at) = at.filter(|at| at.number < join.number()) {
         let (at, join) = (at.number, join.number());
-        return Err(format!(
-            "block {at} is older than the join block {join}{NEXT}name a later block, or join with an earlier config block"
-        ));
+        return Err(FetchError::BeforeJoinBlock { at, join });
     }
     let channel = join.config().channel_id();
     let link = |endpoint| Link::new(Arc::clone(&puller), endpoint, channel.clone());
@@ -90,8 +89,8 @@ pub async fn fetch(puller: Arc<Puller>, join: JoinBlock, at: Option<Anchor>) -> 
     let searched = timeout(TIME_MAX, search.run(&links)).await;
     match (searched, search.incomplete.take()) {
         (Ok(Some(found)), _) | (_, Some(found)) => Ok(found),
-        (Ok(None), None) => Err(search.explain("no recent block is proven")),
-        (Err(_), None) => Err(search.explain(&format!("no recent block is proven within {TIME_MAX:?}"))),
+        (Ok(None), None) => Err(search.unproven(String::new())),
+        (Err(_), None) => Err(search.unproven(format!(" within {TIME_MAX:?}"))),
     }
 }
 
@@ -125,7 +124,7 @@ impl Search<'_> {
                 match self.try_source(&links[place], newest, &genesis).await {
                     Ok(found) if found.lacks_newest => self.note_incomplete(found),
                     Ok(found) => return Some(found),
-                    Err(reason) => self.note(&links[place], reason),
+                    Err(error) => self.note(&links[place], &error),
                 }
             }
         }
@@ -140,7 +139,7 @@ impl Search<'_> {
         let round = genesis::ask(links, channel, self.puller.limits().pull_timeout).await;
         if round.chosen.is_none() {
             for (place, trouble) in round.troubles {
-                self.note(&links[place], trouble.to_string());
+                self.note(&links[place], &trouble.into());
             }
         }
         round.chosen.map(|genesis| genesis.block)
@@ -151,11 +150,11 @@ impl Search<'_> {
         link: &Link,
         newest: Result<BlockNumber, SourceError>,
         genesis: &SealedBlock,
-    ) -> Result<RecentBlocks, String> {
-        let newest = newest.map_err(|trouble| trouble.to_string())?;
+    ) -> Result<RecentBlocks, ProofError> {
+        let newest = newest?;
         let needed = self.at.map_or(self.join.number(), |at| at.number);
         if newest < needed {
-            return Err(format!("its newest block is {newest}, before block {needed}"));
+            return Err(ProofError::Behind { newest, needed });
         }
         let tip = self.at.map_or(newest, |at| at.number);
         let history = history::fetch(link, genesis, tip).await?;
@@ -164,7 +163,7 @@ impl Search<'_> {
             .iter()
             .any(|block| block.hash() == self.join.block().hash())
         {
-            return Err("the join block is not among its config blocks".to_owned());
+            return Err(ProofError::NoJoinBlock);
         }
         let proof = proof::prove(self.puller, &history, self.at).await?;
         tracing::info!(
@@ -187,25 +186,22 @@ impl Search<'_> {
         self.incomplete = known.max_by_key(|found| found.blocks.len());
     }
 
-    fn note(&mut self, link: &Link, reason: String) {
+    fn note(&mut self, link: &Link, error: &ProofError) {
         // The next join must not find a broken connection.
         link.reset();
         let address = link.endpoint().address.to_string();
-        self.troubles.entry(reason).or_default().push(address);
+        self.troubles.entry(error.to_string()).or_default().push(address);
     }
 
-    fn explain(&self, what: &str) -> String {
+    fn unproven(&self, mut report: String) -> FetchError {
         let troubles = self.troubles.iter();
-        let troubles = troubles.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", ")));
+        report.extend(troubles.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", "))));
         let next = if self.at.is_some() {
             "compare number and hash with a node that you trust"
         } else {
             "start a majority of the consenters, or vouch for a block with --at NUMBER@HASH"
         };
-        format!(
-            "{what}{}{NEXT}{next}. If the orderers have other addresses by now, join with the newest config block",
-            troubles.collect::<Vec<_>>().concat()
-        )
+        FetchError::Unproven { report, next }
     }
 }
 

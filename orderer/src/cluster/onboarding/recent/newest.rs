@@ -3,9 +3,10 @@
 use consensus::requirements::{HISTORY_BYTES, HistoryWindow};
 use protos::{BlockNumber, SealedBlock};
 
-use super::history::BYTES_MAX;
+use super::history::{BYTES_MAX, decode, too_large};
 use crate::cluster::catchup::link::{Link, next, within};
 use crate::cluster::catchup::plan::SourceError;
+use crate::cluster::onboarding::error::ProofError;
 
 /// Most blocks in one request.
 const RANGE_BLOCKS_MAX: u64 = 1024;
@@ -20,14 +21,9 @@ pub(super) struct NewestBlocks {
 }
 
 /// Goes back from `tip` through the first block outside of the history, but not to block 0.
-pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks, String> {
+pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks, ProofError> {
     let mut window = HistoryWindow::default();
-    let mut includes = |block: &SealedBlock| {
-        let decoded = block.decode();
-        let decoded = decoded.map_err(|error| format!("block {}: {error}", block.number()))?;
-        Ok::<_, String>(window.includes(&decoded))
-    };
-    includes(tip)?;
+    window.includes(&decode(tip)?);
     let (mut blocks, mut end, mut count) = (Vec::new(), tip.number().0, 1);
     let (mut bytes, mut is_complete) = (0, true);
     'ranges: while end > 1 {
@@ -42,18 +38,18 @@ pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks
                 is_complete = false;
                 break;
             }
-            Err(error) => return Err(format!("blocks {first} to {}: {error}", end - 1)),
+            Err(source) => {
+                let last = end - 1;
+                return Err(ProofError::Range { first, last, source });
+            }
         };
         for block in range.into_iter().rev() {
             // The window counts only envelopes, and a Byzantine orderer can pad the rest of a block.
             bytes += block.bytes().len();
             if bytes > BYTES_MAX {
-                let most = BYTES_MAX >> 20;
-                return Err(format!(
-                    "its newest blocks exceed {most} MiB: join without --recent"
-                ));
+                return Err(too_large("newest blocks"));
             }
-            let is_last = !includes(&block)?;
+            let is_last = !window.includes(&decode(&block)?);
             blocks.push(block);
             if is_last {
                 break 'ranges;

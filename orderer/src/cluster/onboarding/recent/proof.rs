@@ -16,6 +16,7 @@ use crate::cluster::catchup::Puller;
 use crate::cluster::catchup::endpoints::endpoint_of;
 use crate::cluster::catchup::link::{Link, within};
 use crate::cluster::catchup::verifier::Anchor;
+use crate::cluster::onboarding::error::ProofError;
 
 pub(super) enum Proof {
     /// An operator has named its hash.
@@ -42,7 +43,7 @@ pub(super) async fn prove(
     puller: &Arc<Puller>,
     history: &History,
     at: Option<Anchor>,
-) -> Result<Proof, String> {
+) -> Result<Proof, ProofError> {
     let tip = &history.tip;
     // After a migration any member could forge these, and gaps separate them from the tip. Every node keeps them.
     if at.is_none() && Requirements::for_config(&history.signers).signature_quorum {
@@ -52,17 +53,16 @@ pub(super) async fn prove(
     }
     match at {
         Some(at) if at.hash == *tip.hash() => Ok(Proof::Trusted),
-        Some(_) => Err(format!(
-            "its block {} has hash {}",
-            tip.number(),
-            hex::encode(tip.hash())
-        )),
+        Some(_) => Err(ProofError::OtherHash {
+            number: tip.number(),
+            hash: *tip.hash(),
+        }),
         None if Requirements::for_config(&history.signers).signature_quorum => Ok(Proof::Signatures),
         None => by_majority(puller, tip, &history.config).await,
     }
 }
 
-async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -> Result<Proof, String> {
+async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -> Result<Proof, ProofError> {
     let members = puller.members(config);
     let ask = |place: usize| {
         let member = &members[place];
@@ -70,26 +70,26 @@ async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -
     };
     let mut asked: FuturesUnordered<_> = (0..members.len()).map(ask).collect();
     // By key, since one node may be listed twice.
-    let (mut keys, mut troubles) = (BTreeSet::new(), Vec::new());
+    let (mut keys, mut failures) = (BTreeSet::new(), Vec::new());
     let consenters = members.len();
     while let Some((place, answer)) = asked.next().await {
         match answer {
             Ok(key) => keys.extend([key]),
-            Err(reason) => troubles.push(format!("{}: {reason}", members[place].address())),
+            Err(reason) => failures.push(format!("{}: {reason}", members[place].address())),
         }
         let agreeing = keys.len();
         if 2 * agreeing > consenters {
             return Ok(Proof::Majority { agreeing, consenters });
         }
     }
-    troubles.sort();
-    Err(format!(
-        "only {} of {consenters} consenters confirm its block {} with hash {} ({})",
-        keys.len(),
-        tip.number(),
-        hex::encode(tip.hash()),
-        troubles.join("; ")
-    ))
+    failures.sort();
+    Err(ProofError::NoMajority {
+        agreeing: keys.len(),
+        consenters,
+        number: tip.number(),
+        hash: *tip.hash(),
+        report: failures.join("; "),
+    })
 }
 
 /// The key of `member`, if it has `tip` too. It must name the same config block as well, which the hash does not cover.
@@ -98,24 +98,24 @@ async fn confirm(
     member: &Member,
     tip: &SealedBlock,
     config: &Bundle,
-) -> Result<TlsKey, String> {
-    let key = TlsKey::of_pem(&member.server_tls_cert).map_err(|error| error.to_string())?;
-    let endpoint = endpoint_of(member, config).ok_or("its address is not valid")?;
+) -> Result<TlsKey, ProofError> {
+    let key = TlsKey::of_pem(&member.server_tls_cert)?;
+    let endpoint = endpoint_of(member, config).ok_or(ProofError::Address)?;
     let link = Link::new(Arc::clone(puller), endpoint, config.channel_id().clone());
     // A consenter that lags behind answers when it has the block.
     let asked = async { Ok((link.certificate().await?, link.header(tip.number()).await?)) };
     let answer = within(link.pull_timeout(), asked).await;
     let is_member = |shown: &[u8]| TlsKey::of_der(shown).is_ok_and(|shown| shown == key);
-    let trouble = match answer {
+    let error = match answer {
         Ok((Some(shown), header)) if is_member(&shown) => {
-            if header.hash() == tip.hash() && last_config(&header) == last_config(tip) {
+            if header.hash() == tip.hash() && last_config(&header).ok() == last_config(tip).ok() {
                 return Ok(key);
             }
-            "it has another block".to_owned()
+            ProofError::OtherBlock
         }
-        Ok(_) => "it shows another TLS key than the config has".to_owned(),
-        Err(trouble) => trouble.to_string(),
+        Ok(_) => ProofError::OtherKey,
+        Err(source) => source.into(),
     };
     link.reset();
-    Err(trouble)
+    Err(error)
 }

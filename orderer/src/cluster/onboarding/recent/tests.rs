@@ -1,4 +1,5 @@
 use super::*;
+use crate::cluster::NEXT;
 use crate::cluster::catchup::testing::{Chain, Fault, TestOrderer, in_time, orderers, puller};
 use crate::testing;
 
@@ -20,7 +21,7 @@ fn anchor(block: &SealedBlock) -> Anchor {
     }
 }
 
-async fn join(block: &SealedBlock, at: Option<Anchor>) -> Result<RecentBlocks, String> {
+async fn join(block: &SealedBlock, at: Option<Anchor>) -> Result<RecentBlocks, FetchError> {
     let join = JoinBlock::read(&block.decode().unwrap()).unwrap();
     in_time(Box::pin(fetch(puller(testing::orderer()), join, at))).await
 }
@@ -48,7 +49,10 @@ async fn an_orderer_that_lies_is_passed_over_and_is_not_believed_alone() {
     let found = join(&blocks[0], Some(anchor(&blocks[60]))).await.unwrap();
     assert_eq!(found.blocks.last(), Some(&blocks[60]));
     served[1].kill();
-    let refused = join(&blocks[0], Some(anchor(&blocks[60]))).await.unwrap_err();
+    let refused = join(&blocks[0], Some(anchor(&blocks[60])))
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(refused.starts_with("no recent block is proven"), "{refused}");
 }
 
@@ -83,7 +87,7 @@ async fn what_does_not_fit_the_chain_is_refused_with_the_reason() {
         ),
         (&blocks[0], None, "only 0 of 0 consenters"),
     ] {
-        let refused = join(join_block, at).await.unwrap_err();
+        let refused = join(join_block, at).await.unwrap_err().to_string();
         assert!(refused.contains(reason) && refused.contains(NEXT), "{refused}");
     }
 }

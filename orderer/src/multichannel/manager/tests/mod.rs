@@ -110,7 +110,7 @@ async fn a_second_join_is_refused_and_a_bad_block_names_its_fault() {
     let manager = open(folder.path());
     manager.join(Genesis::solo("ch").block()).await.unwrap();
     let again = manager.join(Genesis::solo("ch").block()).await.unwrap_err();
-    assert_eq!(again, JoinError::AlreadyExists);
+    assert!(matches!(again, JoinError::AlreadyExists), "{again}");
     let empty = manager.join(Block::default()).await.unwrap_err();
     assert_eq!(
         empty.to_string(),

@@ -161,7 +161,7 @@ async fn followers_serve_neither_clients_nor_blocks() {
     };
     assert_eq!(status, Status::NotFound);
     let fetched = node.rest().block(&name(), BlockChoice::Newest).await;
-    assert_eq!(fetched.err(), Some(FetchError::Follower));
+    assert!(matches!(fetched.err(), Some(FetchError::Follower)));
 }
 
 #[tokio::test]
@@ -277,7 +277,7 @@ async fn a_removed_channel_is_joined_again_in_the_same_process() {
     }
     assert_eq!(*node.fakes.consenter.removed.lock(), [name(), name()]);
     let missing = node.manager.remove(name()).await.unwrap_err();
-    assert_eq!(missing, RemoveError::NoChannel);
+    assert!(matches!(missing, RemoveError::NoChannel), "{missing}");
 }
 
 #[tokio::test]
@@ -289,7 +289,7 @@ async fn a_removal_that_fails_is_shown_and_goes_on_when_asked_again() {
     assert!(error.contains("its log is stuck"), "{error}");
     assert_eq!(node.shown(), (Relation::Consenter, Shown::Failed, 0));
     let joined = node.rest().join(block(0)).await;
-    assert_eq!(joined.err(), Some(JoinError::RemovalFailed));
+    assert!(matches!(joined, Err(JoinError::RemovalFailed)));
     *node.fakes.consenter.cannot_remove.lock() = None;
     node.manager.remove(name()).await.unwrap();
     node.join(0).await;

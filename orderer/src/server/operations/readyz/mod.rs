@@ -38,7 +38,7 @@ impl Program for NodeProgram {
         async move {
             let query = match ReadyzQuery::parse(&query) {
                 Ok(query) => query,
-                Err(reason) => return bad_request(&reason),
+                Err(error) => return bad_request(&error.to_string()),
             };
             if query.verbose && !is_known {
                 return empty(StatusCode::UNAUTHORIZED);
@@ -83,9 +83,13 @@ fn blocked(reason: String) -> Report {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("unknown parameter '{0}'; valid are channel=NAME, require=all, require=any and verbose")]
+struct UnknownParameter(String);
+
 impl ReadyzQuery {
     /// Channel names need no unescaping.
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, UnknownParameter> {
         let mut query = Self::default();
         for parameter in text.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
@@ -95,12 +99,7 @@ impl ReadyzQuery {
                 ("require", "all") => query.any = false,
                 ("verbose", "" | "1" | "true") => query.verbose = true,
                 ("verbose", "0" | "false") => query.verbose = false,
-                _ => {
-                    return Err(format!(
-                        "unknown parameter '{parameter}'; valid are channel=NAME, require=all, require=any and \
-                         verbose"
-                    ));
-                }
+                _ => return Err(UnknownParameter(parameter.to_owned())),
             }
         }
         Ok(query)

@@ -49,8 +49,8 @@ fn a_question_is_read_from_its_parameters() {
             verbose: true,
         }
     );
-    assert_eq!(ReadyzQuery::parse(""), Ok(ReadyzQuery::default()));
-    let error = ReadyzQuery::parse("chanel=a").unwrap_err();
+    assert_eq!(ReadyzQuery::parse("").unwrap(), ReadyzQuery::default());
+    let error = ReadyzQuery::parse("chanel=a").unwrap_err().to_string();
     assert!(
         error.contains("'chanel=a'") && error.contains("channel=NAME"),
         "{error}"

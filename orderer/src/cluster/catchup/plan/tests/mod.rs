@@ -21,6 +21,12 @@ fn limits() -> Limits {
     }
 }
 
+fn probes(actions: &[Action], id: SourceId) -> bool {
+    actions
+        .iter()
+        .any(|action| matches!(action, Action::Probe(source) if *source == id))
+}
+
 #[test]
 fn honest_sources_share_the_work_and_fill_the_ledger_in_order() {
     let mut world = World::new(1, 2000, &[Habit::Honest, Habit::Honest, Habit::Honest]);
@@ -156,7 +162,7 @@ fn a_source_says_what_is_wrong_with_it_once_and_when_it_is_good_again() {
     let mut plan = Plan::new(limits(), Goal::Through(BlockNumber(9)), Height(1), 1);
     let id = SourceId(0);
     let refused = |plan: &mut Plan, now| {
-        assert!(plan.poll(now).contains(&Action::Probe(id)));
+        assert!(probes(&plan.poll(now), id));
         plan.failed(id, SourceError::Forbidden, now);
         let reports = plan
             .poll(now)
@@ -173,7 +179,7 @@ fn a_source_says_what_is_wrong_with_it_once_and_when_it_is_good_again() {
         })
         .collect();
     assert_eq!(counts, [1, 0, 0, 0]);
-    assert!(plan.poll(now).contains(&Action::Probe(id)));
+    assert!(probes(&plan.poll(now), id));
     plan.says_height(id, Height(10), now);
     let opened = plan.poll(now);
     assert!(
@@ -188,7 +194,11 @@ fn a_source_says_what_is_wrong_with_it_once_and_when_it_is_good_again() {
             .any(|action| matches!(action, Action::Verify(_)))
     );
     plan.verified(1, None, now);
-    assert!(plan.poll(now).contains(&Action::Report(id, None)));
+    assert!(
+        plan.poll(now)
+            .iter()
+            .any(|action| matches!(action, Action::Report(source, None) if *source == id))
+    );
 }
 
 #[test]
@@ -196,7 +206,7 @@ fn a_source_that_goes_backwards_rests() {
     let mut plan = Plan::new(limits(), Goal::Follow, Height(10), 1);
     let (id, mut now) = (SourceId(0), Duration::ZERO);
     for (says, is_trouble) in [(8, false), (5, true)] {
-        assert!(plan.poll(now).contains(&Action::Probe(id)));
+        assert!(probes(&plan.poll(now), id));
         plan.says_height(id, Height(says), now);
         let troubles: Vec<_> = plan.troubles().flatten().cloned().collect();
         assert_eq!(!troubles.is_empty(), is_trouble, "{troubles:?}");

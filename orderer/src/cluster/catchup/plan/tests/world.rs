@@ -268,9 +268,10 @@ impl World {
         let event = match habit {
             Habit::Lies(percent) if self.percent(percent) => Event::Block(id, altered(&good)),
             Habit::Stalls(percent) if self.percent(percent) => return,
-            Habit::Dies(percent) if self.percent(percent) => {
-                Event::Failed(id, SourceError::Broken("the connection was cut".to_owned()))
-            }
+            Habit::Dies(percent) if self.percent(percent) => Event::Failed(
+                id,
+                SourceError::Broken(crate::cause::cause("the connection was cut")),
+            ),
             Habit::Jumps(percent) if self.percent(percent) => {
                 let other = (number.0 + 1) % self.chain.len() as u64;
                 Event::Block(id, self.chain[usize::try_from(other).unwrap()].clone())

@@ -1,0 +1,14 @@
+//! The source of an error variant that groups failures of many types, such as all that give one HTTP status.
+
+use std::error::Error;
+use std::sync::Arc;
+
+/// Any error. It is shared, so that the error that holds it can be cloned.
+pub type Cause = Arc<dyn Error + Send + Sync>;
+
+pub(crate) type BoxedError = Box<dyn Error + Send + Sync>;
+
+/// Wraps an error, or a message that has no underlying error.
+pub(crate) fn cause(error: impl Into<BoxedError>) -> Cause {
+    error.into().into()
+}
