@@ -85,14 +85,6 @@ impl Values {
         }
     }
 
-    /// None if absent.
-    pub fn number_if_set(&self, path: &str) -> Option<u64> {
-        match self.value(path) {
-            Some(Value::Number(number)) => Some(*number),
-            _ => None,
-        }
-    }
-
     /// 0 if absent.
     pub fn duration(&self, path: &str) -> Duration {
         match self.value(path) {
