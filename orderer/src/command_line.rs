@@ -16,12 +16,11 @@ use cli::{Failure, convention, output};
 
 use crate::LOGGER;
 use crate::config::{self, Config, ConfigError, Effective, Environment, environment};
-use crate::config_check;
 use crate::loggers::LOGGERS;
 use crate::quickstart;
 use crate::server::operations::version;
 use crate::server::{self, RunError};
-use crate::tools::{doctor, ledger};
+use crate::tools::{config_check, doctor, ledger};
 
 /// Exit status for an invalid command line or invalid settings. It is 2 in the other binaries, but here 2 means [`NODE_FAILURE`].
 const USAGE: u8 = 1;

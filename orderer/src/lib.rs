@@ -13,7 +13,6 @@
 //! |---|---|
 //! | `command_line` | the program `orderer`, which [`run`] runs |
 //! | [`tools`], [`quickstart`] | what the program does for operators beside running a node |
-//! | [`config_check`] | what is in force, and whether the node would start with it |
 //! | [`server`] | a node from its settings to its end, and what it says of itself |
 //! | [`api`] | the calls of clients and operators |
 //! | [`multichannel`] | Manager, channels, what a channel lends to its chain |
@@ -34,7 +33,6 @@ pub mod cluster;
 pub mod codec;
 mod command_line;
 pub mod config;
-pub mod config_check;
 pub mod loggers;
 pub mod metrics;
 pub mod multichannel;

@@ -280,7 +280,7 @@ struct Common {
 
 /// Starts what looks after certificates, disks, the HSM and old blocks while the node runs.
 fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
-    for (_, warning) in tls_files::warnings(config) {
+    for warning in tls_files::warnings(config) {
         tracing::warn!(target: LOGGER, "{warning}");
     }
     expiry::start(config, manager, own);

@@ -4,8 +4,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use client::diagnostics::Code;
-
 use crate::config::{Config, ServerTls};
 use crate::tls::files::certificates;
 
@@ -13,23 +11,25 @@ use crate::tls::files::certificates;
 const OTHERS_READ: u32 = 0o044;
 
 /// A warning for each private key that others may read, and for each authority that cannot be read.
-pub fn warnings(config: &Config) -> Vec<(Code, String)> {
+pub fn warnings(config: &Config) -> Vec<String> {
+    [exposed_keys(config), unread_authorities(config)].concat()
+}
+
+/// Private keys that other users can read.
+pub fn exposed_keys(config: &Config) -> Vec<String> {
     let open = private_keys(config).into_iter().filter(|file| others_read(file));
     let open = open.map(|file| {
-        (
-            Code::KeyFileExposed,
-            format!(
-                "the private key {} can be read by others than its owner: chmod 600",
-                file.display()
-            ),
+        format!(
+            "the private key {} can be read by others than its owner: chmod 600",
+            file.display()
         )
     });
-    open.chain(unread_authorities(config)).collect()
+    open.collect()
 }
 
 /// Unreadable `TLS.RootCAs` of the listeners, which nothing is verified with. The reference does not start with them;
 /// here they are harmless.
-fn unread_authorities(config: &Config) -> Vec<(Code, String)> {
+pub fn unread_authorities(config: &Config) -> Vec<String> {
     let sections = [
         ("General", config.general.tls.as_ref()),
         ("Admin", config.admin.tls.as_ref()),
@@ -40,9 +40,8 @@ fn unread_authorities(config: &Config) -> Vec<(Code, String)> {
         let files = tls.into_iter().flat_map(|tls| &tls.root_cas);
         warnings.extend(files.filter_map(|file| {
             let error = certificates(file).err()?;
-            Some((
-                Code::FileUnreadable,
-                format!("{section}.TLS.RootCAs: {error}; the node does not need the file"),
+            Some(format!(
+                "{section}.TLS.RootCAs: {error}; the node does not need the file"
             ))
         }));
     }

@@ -29,8 +29,8 @@ use std::process::ExitCode;
 
 use client::diagnostics::{Code, Diagnosis, Finding};
 
+use super::config_check;
 use crate::config::{Config, Environment, locate};
-use crate::config_check;
 
 /// Exit status for problems and warnings.
 const FOUND: u8 = 2;

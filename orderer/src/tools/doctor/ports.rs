@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{TcpListener, ToSocketAddrs as _};
 
 use client::diagnostics::{Code, Finding};
 
 use crate::config::{Config, Listen};
+use crate::tools::config_check::places;
+use crate::tools::config_check::trials::all_listeners;
 
 /// Process name of a running node.
 const OWN_NAME: &str = "orderer";
@@ -21,32 +22,22 @@ struct ListeningProcess {
 
 /// A finding for each listener whose port is taken.
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
-    let general = &config.general;
-    let cluster = general.cluster.listener.as_ref();
-    let listeners = [
-        ("general", Some(&general.listen)),
-        ("cluster", cluster.map(|listener| &listener.listen)),
-        ("admin", Some(&config.admin.listen)),
-        ("operations", Some(&config.operations.listen)),
-    ];
-    let listeners = listeners
+    let listeners = all_listeners(config)
         .into_iter()
-        .filter_map(|(name, listen)| Some((name, listen?)));
+        .filter(|listener| is_taken(listener.listen));
     listeners
-        .filter(|(_, listen)| is_taken(listen))
-        .map(|(name, listen)| taken(name, listen, holder(listen.port).as_ref()))
+        .map(|listener| {
+            taken(
+                listener.name,
+                listener.listen,
+                holder(listener.listen.port).as_ref(),
+            )
+        })
         .collect()
 }
 
 fn is_taken(listen: &Listen) -> bool {
-    let address = listen
-        .target()
-        .to_socket_addrs()
-        .ok()
-        .and_then(|mut found| found.next());
-    address.is_some_and(|address| {
-        TcpListener::bind(address).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
-    })
+    places::address("", listen).code == Code::PortInUse
 }
 
 fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Finding {
@@ -115,6 +106,8 @@ fn listening(table: &str, port: u16) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
 
     #[test]

@@ -87,7 +87,7 @@ fn existing(folder: &Path) -> Option<&Path> {
 }
 
 /// Whether `listen` is an address of this machine with a free port.
-pub(super) fn address(listener: &str, listen: &Listen) -> Finding {
+pub(in crate::tools) fn address(listener: &str, listen: &Listen) -> Finding {
     let (host, port) = listen.target();
     let at = match (host, port).to_socket_addrs().map(|mut found| found.next()) {
         Ok(Some(at)) => at,
@@ -104,16 +104,15 @@ pub(super) fn address(listener: &str, listen: &Listen) -> Finding {
             );
         }
     };
+    let free = format!("the {listener} listener: {listen} is free");
     match TcpListener::bind(at) {
-        Ok(_) => ok(format!("the {listener} listener: {listen} is free")),
+        Ok(_) => ok(free),
         Err(error) if error.kind() == ErrorKind::AddrInUse => warning(
             Code::PortInUse,
             format!("the {listener} listener: {listen} is in use, as it should be while the node runs"),
         ),
         // Without IPv6, all interfaces of IPv4, as at the start.
-        Err(_) if listen.is_wildcard() && TcpListener::bind(("0.0.0.0", port)).is_ok() => {
-            ok(format!("the {listener} listener: {listen} is free"))
-        }
+        Err(_) if listen.is_wildcard() && TcpListener::bind(("0.0.0.0", port)).is_ok() => ok(free),
         Err(error) => problem(
             Code::CannotListen,
             format!("the {listener} listener: cannot listen on {listen}: {error}"),

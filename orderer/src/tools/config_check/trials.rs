@@ -39,11 +39,12 @@ pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
         findings.extend(archive::findings(location, &config.ledger.location, environment));
     }
     findings.extend(dates(config));
-    findings.extend(
-        tls_files::warnings(config)
-            .into_iter()
-            .map(|(code, text)| warning(code, text)),
-    );
+    for (code, texts) in [
+        (Code::KeyFileExposed, tls_files::exposed_keys(config)),
+        (Code::FileUnreadable, tls_files::unread_authorities(config)),
+    ] {
+        findings.extend(texts.into_iter().map(|text| warning(code.clone(), text)));
+    }
     findings.extend(names::certificates_without_names(config));
     findings
 }
@@ -144,50 +145,38 @@ fn calls(config: &Config) -> Finding {
 }
 
 /// A listener of the node.
-struct ListenerSettings<'a> {
-    name: &'static str,
-    listen: &'a Listen,
+pub(in crate::tools) struct Listener<'a> {
+    pub name: &'static str,
+    pub listen: &'a Listen,
     tls: Option<&'a ServerTls>,
     is_http: bool,
 }
 
-fn places_of(config: &Config) -> Vec<ListenerSettings<'_>> {
-    let general = &config.general;
-    let cluster = general
-        .cluster
-        .listener
-        .as_ref()
-        .map(|listener| ListenerSettings {
-            name: "cluster",
-            listen: &listener.listen,
-            tls: Some(&listener.tls),
-            is_http: false,
-        });
-    let mut all = vec![ListenerSettings {
-        name: "general",
-        listen: &general.listen,
-        tls: general.tls.as_ref(),
-        is_http: false,
-    }];
-    all.extend(cluster);
-    let (admin, operations) = (&config.admin, &config.operations);
-    all.push(ListenerSettings {
-        name: "admin",
-        listen: &admin.listen,
-        tls: admin.tls.as_ref(),
-        is_http: true,
-    });
-    all.push(ListenerSettings {
-        name: "operations",
-        listen: &operations.listen,
-        tls: operations.tls.as_ref(),
-        is_http: true,
-    });
-    all
+pub(in crate::tools) fn all_listeners(config: &Config) -> Vec<Listener<'_>> {
+    let (general, admin, operations) = (&config.general, &config.admin, &config.operations);
+    let listener = |name, listen, tls, is_http| Listener {
+        name,
+        listen,
+        tls,
+        is_http,
+    };
+    let cluster = general.cluster.listener.as_ref();
+    let all = [
+        Some(listener("general", &general.listen, general.tls.as_ref(), false)),
+        cluster.map(|cluster| listener("cluster", &cluster.listen, Some(&cluster.tls), false)),
+        Some(listener("admin", &admin.listen, admin.tls.as_ref(), true)),
+        Some(listener(
+            "operations",
+            &operations.listen,
+            operations.tls.as_ref(),
+            true,
+        )),
+    ];
+    all.into_iter().flatten().collect()
 }
 
 fn listeners(config: &Config) -> Vec<Finding> {
-    let all = places_of(config);
+    let all = all_listeners(config);
     let mut findings = Vec::new();
     for (at, place) in all.iter().enumerate() {
         let (name, listen) = (place.name, place.listen);
@@ -208,7 +197,7 @@ fn listeners(config: &Config) -> Vec<Finding> {
     findings
 }
 
-fn tls(config: &Config, place: &ListenerSettings<'_>) -> Option<Finding> {
+fn tls(config: &Config, place: &Listener<'_>) -> Option<Finding> {
     let (time_max, name) = (config.general.connection_timeout, place.name);
     let settings = place.tls?;
     let acceptor = if place.is_http {
