@@ -109,9 +109,9 @@ impl Report {
             .iter()
             .map(|setting| self.setting_json(setting))
             .collect();
-        let findings = self.findings().iter().map(|finding| {
-serde_json::json!({"code": finding.code, "level": finding.severity, "text": finding.what})
-});
+        let to_json =
+            |it: &Finding| serde_json::json!({"code": it.code, "level": it.severity, "text": it.what});
+        let findings = self.findings().iter().map(to_json);
         let object = serde_json::json!({
             "file": self.file,
             "would_start": self.would_start(),

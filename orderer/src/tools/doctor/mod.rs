@@ -6,7 +6,7 @@
 //! running ───────> what the node says of its channels ─────┤
 //! channels ──────> configs in force, from the running node │
 //!     ├─> own certificate against them ───────────────────┤
-//!     └─> client::diagnostics::channel: the other consenters ──┘
+//!     └─> diagnostics::channel: the other consenters ─────┘
 //! ```
 //!
 //! | module | holds |
