@@ -9,16 +9,17 @@ use protos::wire::common::Block;
 #[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "the requirements are independent")]
 pub struct Requirements {
-    /// The policy `BlockValidation` demands the signatures of a quorum of the [listed](crate::Member::listed) consenters, of
-    /// which fewer than a third are faulty. So signatures alone prove a block, and the word of one orderer proves nothing.
+    /// The `BlockValidation` policy requires signatures from a quorum of the [listed](crate::Member::listed)
+    /// consenters, fewer than a third of which are faulty. Signatures alone therefore prove a block, and no single
+    /// orderer is trusted.
     pub signature_quorum: bool,
     /// Normal envelopes must be endorser transactions.
     pub endorser_transactions_only: bool,
     /// Members are identified by their entry among the listed consenters: by its enrolment key, and by an id that they keep
     /// after losing their log.
     pub listed_identities: bool,
-    /// Members validate each other's envelopes and configs, so all must reach the same verdict. Signatures are verified
-    /// singly, and an accepted config update is not subject to the checks of intake again.
+    /// Members validate each other's envelopes and configs, so all must reach the same result. Signatures are verified
+    /// individually, and intake checks are not repeated for an accepted config update.
     pub verifies_proposals: bool,
     /// Members recognise resent envelopes by the blocks of a [`HistoryWindow`]. A node never prunes these blocks, and fetches
     /// them when it joins at a recent block.
@@ -26,12 +27,14 @@ pub struct Requirements {
 }
 
 impl Requirements {
-    /// Those of the consensus type that `config` names. May take a lock: keep the result for work on each envelope.
+    /// Returns the requirements of the consensus type in `config`. May acquire a lock, so cache the result for
+    /// per-envelope work.
     pub fn for_config(config: &Bundle) -> Self {
         Self::for_type(&config.orderer().consensus_type.kind)
     }
 
-    /// Those of a built-in or [registered](crate::register_consenter) type; the default for an unknown one.
+    /// Returns the requirements of a built-in or [registered](crate::register_consenter) type, or the default for an
+    /// unknown type.
     pub fn for_type(kind: &str) -> Self {
         crate::table::requirements(kind)
     }
@@ -47,7 +50,7 @@ pub struct HistoryWindow {
 }
 
 impl HistoryWindow {
-    /// Takes the next older block. Returns false if the history ends after it.
+    /// Adds the next older block. Returns false if that block is outside the window.
     pub fn includes(&mut self, block: &Block) -> bool {
         let is_newest = self.bytes.is_none();
         let bytes = self.bytes.unwrap_or(0).saturating_add(data_bytes(block));
@@ -58,7 +61,7 @@ impl HistoryWindow {
 
 /// A block's share of [`HISTORY_BYTES`].
 pub(crate) fn data_bytes(block: &Block) -> usize {
-    /// The memory that the history needs for a request of any size.
+    /// Minimum memory that the history uses per request.
     const BYTES_MIN: usize = 512;
     let entries = block.data.as_ref().map_or(&[][..], |data| &data.data);
     entries.iter().map(|entry| entry.len().max(BYTES_MIN)).sum()

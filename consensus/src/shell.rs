@@ -91,7 +91,7 @@ impl<P> SharedState<P> {
     }
 }
 
-/// The driver's ends of a chain.
+/// The driver's handles to a chain.
 pub(crate) struct DriverLink<P> {
     pub(crate) shared: Arc<SharedState<P>>,
     pub(crate) mailbox: MailboxReceiver,

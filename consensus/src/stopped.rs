@@ -7,17 +7,17 @@ use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
 use crate::wal::{Cause, EngineLog, LogError, StoppedWal};
 
-/// One consenter's log for all channels of a node. Reads and writes the disk on the calling thread.
+/// A consensus type's log for all channels of a node. Performs blocking I/O.
 pub trait StoppedLog {
-    /// Compares it with a channel's whole ledger.
+    /// Checks the log against a channel's complete ledger.
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck;
 
-    /// Begins it anew behind the end of the ledger, durably; answers the index that it begins with. Only where *all*
-    /// members of the channel are stopped, have the same blocks, and use none of their old logs again.
+    /// Durably starts a new log after the end of the ledger, and returns its first index. Safe only if *all* members of
+    /// the channel are stopped, have the same blocks, and never use their old logs again.
     fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError>;
 
-    /// Takes a copy for the original, durably, for all channels: the node votes again. Only where nothing has happened since
-    /// that the copy does not have. Answers the channels that had been found to be copied.
+    /// Durably accepts a copied log as the original for all channels, so that the node votes again. Safe only if the
+    /// copy is up to date. Returns the channels that were marked as copied.
     fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError>;
 
     /// Durably replaces a missing or incomplete log by one that starts after the ledger, so that the member votes again. The
@@ -58,11 +58,11 @@ pub(crate) fn open_log<'a>(wal: &'a StoppedWal, name: &'static str) -> Result<&'
 pub struct LedgerEnd<'a> {
     pub channel: &'a ChannelId,
     pub newest: &'a Block,
-    /// What the newest block carries that carries anything for the consenter.
+    /// The latest non-empty consenter metadata in the ledger.
     pub metadata: &'a ConsenterMetadata,
-    /// By the config in force after it.
+    /// The members according to the latest config.
     pub members: &'a [Member],
-    /// The one of them that this node is.
+    /// This node's entry in `members`, if any.
     pub own: Option<&'a Member>,
 }
 
@@ -73,13 +73,13 @@ impl LedgerEnd<'_> {
     }
 }
 
-/// Whether a log and a ledger belong together.
+/// The result of checking a log against a ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogCheck {
     Good,
-    /// They do, and an operator should know something about it.
+    /// The log matches the ledger, with a note for the operator.
     Note(String),
-    /// The log lacks something that this member may have promised to others.
+    /// The log is missing state on which other members may rely.
     Loss(String),
 }
 

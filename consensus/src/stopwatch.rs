@@ -1,7 +1,7 @@
-//! `Stopwatch`: the times of a driver's work, on their way to the [`ChainMeter`].
+//! `Stopwatch`: measures a driver's latencies and reports them to the [`ChainMeter`].
 //!
-//! The clock is read once for each call, cut, write and block, and not for each envelope. A driver tells what its core
-//! wanted; the core itself knows no time.
+//! The clock is read once per call, cut, write and block, not per envelope. The driver reports the core's actions,
+//! since the core has no clock.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use crate::meter::ChainMeter;
 
 pub(crate) struct Stopwatch {
     meter: Arc<dyn ChainMeter>,
-    /// When the first of the envelopes in the cutter came to it; none: it is empty.
+    /// Arrival time of the first envelope in the cutter; `None` if the cutter is empty.
     fill_began: Option<Instant>,
     /// The batch timer runs, so the cutter is not empty.
     is_pending: bool,
-    /// When the oldest and the newest of this node's own envelopes that are not cut were offered.
+    /// Submission times of the oldest and newest local envelopes that are not yet cut.
     oldest: Option<Instant>,
     newest: Option<Instant>,
     /// Writes to the log that are not durable.
     writes: VecDeque<(u64, Instant)>,
-    /// Blocks in the log that are not agreed on.
+    /// Uncommitted blocks in the log.
     proposed: VecDeque<ProposedBlock>,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Stopwatch {
 struct ProposedBlock {
     number: u64,
     at: Instant,
-    /// How long it was filled, and its oldest envelope waited, where it was cut here.
+    /// Fill time and wait time of the oldest envelope, if the block was cut on this node.
     cut: Option<Cut>,
 }
 
@@ -43,7 +43,7 @@ struct Cut {
     waited: Option<std::time::Duration>,
 }
 
-/// The first field of a block; what follows is skipped.
+/// Decodes only the header of a block.
 #[derive(Clone, PartialEq, Message)]
 struct Head {
     #[prost(message, optional, tag = "1")]
@@ -67,24 +67,23 @@ impl Stopwatch {
         &*self.meter
     }
 
-    /// A submission that was offered at that time goes to the cutter of this node.
+    /// Records that a submission made at time `offered` goes to the local cutter.
     pub(crate) fn submitted(&mut self, offered: Instant) {
         self.oldest.get_or_insert(offered);
         self.newest = Some(offered);
     }
 
-    /// Nothing is cut on this node now, and it is not known where its envelopes are cut.
+    /// Resets the cutter timings while blocks are not cut on this node.
     pub(crate) fn cuts_nothing(&mut self) {
         (self.oldest, self.newest, self.fill_began, self.is_pending) = (None, None, None, false);
     }
 
-    /// The batch timer was armed: envelopes wait in the cutter; or it stopped: none do.
+    /// Records whether the batch timer is armed, meaning that envelopes are waiting in the cutter.
     pub(crate) fn pending(&mut self, is_pending: bool) {
         self.is_pending = is_pending;
     }
 
-    /// The core has been told something, and what it wanted was noted: the first envelope of the next block may have
-    /// come.
+    /// Called after each step of the core. Starts the fill timer if the first envelope of the next block has arrived.
     pub(crate) fn settled(&mut self) {
         if self.is_pending && self.fill_began.is_none() {
             self.fill_began = Some(Instant::now());
@@ -92,7 +91,7 @@ impl Stopwatch {
         }
     }
 
-    /// A block of normal envelopes was cut, which needs no agreement.
+    /// Records that a block of normal envelopes was cut and needs no consensus.
     pub(crate) fn cut(&mut self) {
         let cut = self.take_cut(Instant::now());
         self.tell_cut(cut);
@@ -115,7 +114,8 @@ impl Stopwatch {
         }
     }
 
-    /// Something is written to the log, these entries with it, which were `cut_here` or came from the leader.
+    /// Records the start of a log write containing `entries`, which were either cut locally (`cut_here`) or received
+    /// from the leader.
     pub(crate) fn write_began<'a>(
         &mut self,
         write: u64,
@@ -125,7 +125,7 @@ impl Stopwatch {
         let at = Instant::now();
         self.writes.push_back((write, at));
         for number in entries.filter_map(block_number) {
-            // A later leader's take the places of those that were not agreed on.
+            // Blocks from a later leader replace uncommitted blocks.
             while self.proposed.back().is_some_and(|last| last.number >= number) {
                 self.proposed.pop_back();
             }
@@ -141,13 +141,13 @@ impl Stopwatch {
         }
     }
 
-    /// A block is agreed on.
+    /// Records that a block is committed.
     pub(crate) fn committed(&mut self, BlockNumber(number): BlockNumber, is_config: bool) {
         while let Some(block) = self.proposed.pop_front_if(|block| block.number <= number) {
             if block.number == number {
                 self.meter.block_committed(block.at.elapsed());
             }
-            // A config is not cut: it comes as a block of its own.
+            // A config block bypasses the cutter.
             if let Some(cut) = block.cut.filter(|_| block.number == number && !is_config) {
                 self.tell_cut(cut);
             }
@@ -171,7 +171,7 @@ mod tests {
 
     const STEP: Duration = Duration::from_secs(1);
 
-    /// Notes what it is told.
+    /// A meter that records all measurements.
     #[derive(Default)]
     struct Told(Mutex<Vec<(&'static str, u64)>>);
 
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_block_fills_from_its_first_envelope_and_the_rest_of_an_overflow_from_the_cut() {
+    async fn fill_time_starts_at_first_envelope_or_overflow_cut() {
         let (told, mut watch) = watch();
         let offered = Instant::now();
         pass(1).await;
@@ -229,7 +229,7 @@ mod tests {
         watch.settled();
         pass(2).await;
         watch.submitted(Instant::now());
-        watch.cut(); // and the newcomer stays
+        watch.cut(); // the new envelope stays in the cutter
         watch.settled();
         assert_eq!(told.take(), [("filled", 2), ("cut", 3)]);
         pass(4).await;
@@ -237,12 +237,12 @@ mod tests {
         watch.cut();
         watch.settled();
         assert_eq!(told.take(), [("filled", 4), ("cut", 4)]);
-        watch.cut(); // of an envelope that closed its block at once
+        watch.cut(); // this envelope filled its block immediately
         assert_eq!(told.take(), [("filled", 0)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn blocks_are_timed_from_the_log_to_the_agreement() {
+    async fn blocks_are_timed_from_log_write_to_commit() {
         let (told, mut watch) = watch();
         watch.write_began(1, [&entry(5), &Bytes::new()].into_iter(), true);
         pass(1).await;
@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(told.take(), [("committed", 2), ("filled", 0)]);
         watch.committed(BlockNumber(6), true);
         assert_eq!(told.take(), [("committed", 1)]);
-        watch.write_began(3, std::iter::once(&entry(7)), false); // of another leader
+        watch.write_began(3, std::iter::once(&entry(7)), false); // from another leader
         pass(3).await;
         watch.write_ended(3);
         watch.committed(BlockNumber(7), false);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_others_cut_is_not_timed() {
+    async fn blocks_cut_by_other_nodes_are_not_timed() {
         let (told, mut watch) = watch();
         watch.submitted(Instant::now());
         watch.cuts_nothing();

@@ -1,4 +1,4 @@
-//! What the orderer provides to a chain.
+//! Services that the orderer provides to a chain.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,24 +17,25 @@ use crate::member::{Member, MemberIdentity};
 use crate::meter::{ChainMeter, NoMeter};
 use crate::transport::Transport;
 
-/// The part of [`ConsenterSupport`] a core may call: checks against the config in force.
+/// The part of [`ConsenterSupport`] that a core may call: validation against the current config.
 pub trait Revalidate: Send + Sync {
-    /// Sequence of the config in force.
+    /// Returns the sequence of the current config.
     fn config_seq(&self) -> ConfigSeq;
 
     /// Runs the filters on a normal envelope again.
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError>;
 
-    /// Computes a config envelope anew from the update inside it. `members` are those of the chain that asks.
+    /// Recomputes a config envelope from the update that it contains. `members` are the calling chain's members.
     fn revalidate_config(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, RevalidateError>;
 }
 
-/// Signs and verifies under the config in force.
+/// Signs and verifies messages under the current config.
 pub trait Keys: Revalidate {
-    /// This node's signature with its enrolment key. Blocks for as long as an HSM with that key fails.
+    /// Signs with this node's enrolment key. Blocks while the HSM that holds the key is failing.
     fn sign(&self, message: &[u8]) -> Bytes;
 
-    /// The same, but none while the HSM fails. A core that gets none changes nothing, and asks again at a later event.
+    /// Like `sign`, but returns `None` while the HSM is failing. The core then leaves its state unchanged and retries
+    /// at a later event.
     fn try_sign(&self, message: &[u8]) -> Option<Bytes> {
         Some(self.sign(message))
     }
@@ -44,87 +45,87 @@ pub trait Keys: Revalidate {
     fn verify(&self, signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool;
 }
 
-/// Why an envelope that was valid once is not any more.
+/// Why a previously valid envelope is now invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct RevalidateError {
     pub reason: String,
 }
 
-/// How batches are cut under the config in force.
+/// Batch settings of the current config.
 ///
-/// All a chain needs of the orderer config, so that cores and their tests need no config tree.
+/// This is the only part of the orderer config that a chain needs, so cores and their tests need no config tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchConfig {
-    /// Count and bytes.
+    /// Limits on envelope count and bytes.
     pub limits: BatchLimits,
     /// How long the first envelope of a batch waits for others.
     pub timeout: Duration,
-    /// The node's own choice: a batch is cut before its timeout when no earlier block is in flight.
+    /// Node-local setting: cut a batch before its timeout if no earlier block is in flight.
     pub cut_when_idle: bool,
 }
 
-/// What the orderer provides to a channel's chain. The driver calls it; cores use only [`Revalidate`] and
+/// Services that the orderer provides to a channel's chain. The driver calls them; cores use only [`Revalidate`] and
 /// [`Keys`].
 ///
 /// # Writing
-/// The block methods are called by one task, in order of block numbers. `write_block`, `write_config_block` and
-/// `append_block` take the block *when called*; the future only reports, may be polled late or dropped,
-/// and is ready when the block survives a crash. A chain has many of them open at once, so that one sync can
-/// cover many blocks; what becomes durable does so in order.
+/// A single task calls the block methods, in block number order. `write_block`, `write_config_block` and `append_block`
+/// accept the block *when called*. The returned future only reports the result, may be polled late or dropped, and
+/// completes when the block is durable. A chain keeps many writes in flight so that one sync can cover many blocks.
+/// Blocks become durable in order.
 ///
-/// A full disk or a failed HSM is the support's to wait out: the future just takes longer, and the chain's bounded number of open
-/// blocks pauses its intake. Any error is final: after it the chain writes nothing more.
+/// The support waits for a full disk or failed HSM to recover: the future takes longer, and the chain's limit on
+/// in-flight blocks applies backpressure. Any error is final, and the chain stops writing.
 pub trait ConsenterSupport: Keys {
     fn channel_id(&self) -> &ChannelId;
 
-    /// The config in force.
+    /// Returns the current config.
     fn config(&self) -> Arc<Bundle>;
 
-    /// Blocks taken so far by the write methods, durable or not, above those the ledger had on opening.
+    /// Returns the ledger height, including blocks accepted by the write methods that are not yet durable.
     fn height(&self) -> Height;
 
-    /// Batch limits and timeout of the config in force.
+    /// Returns the batch limits and timeout of the current config.
     fn batch_config(&self) -> BatchConfig;
 
-    /// The consensus type of the config in force.
+    /// Returns the consensus type of the current config.
     fn consensus_type(&self) -> String;
 
-    /// The consenter's part of the config in force.
+    /// Returns the consensus metadata of the current config.
     fn consensus_metadata(&self) -> Bytes;
 
     /// A durable block; none above the tip, or if it is pruned and the archive does not have it. May block on I/O.
     ///
     /// # Errors
-    /// In words.
+    /// Returns an error message if the block cannot be read.
     fn block(&self, number: BlockNumber) -> Result<Option<Block>, String>;
 
-    /// Which of `members` this node is, if it is one: the one whose server certificate has the public key of this
-    /// node's cluster listener. Of members with an [identity](Member::identity), the one whose enrolment certificate has
-    /// the public key of this node's. Dates do not matter (`docs/spec/rules.md` §12).
+    /// Returns this node's index in `members`, if any. A member matches if its server certificate has the public key of
+    /// this node's cluster listener or, for members with an [identity](Member::identity), if its enrolment certificate
+    /// has this node's enrolment key. Validity periods are ignored (`docs/spec/rules.md` §12).
     fn own_place(&self, members: &[Member]) -> Option<usize>;
 
-    /// Where messages to other consenters go.
+    /// Returns the transport for messages to other consenters.
     fn transport(&self) -> Arc<dyn Transport>;
 
-    /// Blocks of other orderers. Blocks that it appends count as taken by the write methods: the chain opens no write
-    /// while it catches up.
+    /// Returns the source of blocks from other orderers. Blocks that it appends count as accepted by the write methods,
+    /// so the chain starts no writes while catching up.
     fn block_source(self: Arc<Self>) -> Arc<dyn BlockSource>;
 
-    /// Takes what the chain tells about its work.
+    /// Returns the meter for the chain's measurements.
     fn meter(&self) -> Arc<dyn ChainMeter> {
         Arc::new(NoMeter)
     }
 
-    /// Checks the entries of another member's proposal on the verifying threads. What this node has verified under the
-    /// config in force is not verified again. `members` are those of the chain that asks.
+    /// Validates the entries of another member's proposal on the verification threads. Entries that this node has
+    /// already verified under the current config are skipped. `members` are the calling chain's members.
     ///
     /// # Errors
-    /// Why the block must not be voted for, in words.
+    /// Returns the reason why this node must not vote for the block.
     fn check_entries(&self, entries: Vec<Bytes>, members: Members) -> BoxFuture<'static, Result<(), String>>;
 
-    /// Makes the block that follows the last one *taken* by a write method, which need not be durable yet: number,
-    /// previous hash, data hash. The chain hands it to a write method before it asks for another.
+    /// Creates the block that follows the last one *accepted* by a write method, which need not be durable yet. Sets
+    /// the number, previous hash and data hash. The chain must pass it to a write method before creating another block.
     fn create_next_block(&self, batch: Vec<Envelope>) -> Block;
 
     /// Adds metadata and signature to a block of normal envelopes and appends it.
@@ -134,17 +135,17 @@ pub trait ConsenterSupport: Keys {
         metadata: ConsenterMetadata,
     ) -> BoxFuture<'static, Result<(), WriteError>>;
 
-    /// The same for a block of one config envelope. Ready when that config is in force as well: what
-    /// [`Revalidate`] and [`batch_config`](Self::batch_config) say is by the new one then.
+    /// Like `write_block`, for a config block. Completes when the config is also applied, so that [`Revalidate`] and
+    /// [`batch_config`](Self::batch_config) reflect it.
     fn write_config_block(
         &self,
         block: Block,
         metadata: ConsenterMetadata,
     ) -> BoxFuture<'static, Result<(), WriteError>>;
 
-    /// Appends a block that carries its own signatures. Ready like [`write_block`](Self::write_block), and for a config
-    /// block like [`write_config_block`](Self::write_config_block). A block that the ledger has already, with the same
-    /// hash, is fine.
+    /// Appends a block that is already signed. Completes like [`write_block`](Self::write_block), or like
+    /// [`write_config_block`](Self::write_config_block) for a config block. Succeeds if the ledger already has a block
+    /// with the same hash.
     fn append_block(&self, block: Block) -> BoxFuture<'static, Result<(), WriteError>>;
 }
 

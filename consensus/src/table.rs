@@ -1,4 +1,4 @@
-//! The consensus types by their names: those of this build, and those that a program registers.
+//! The registry of built-in and custom consensus types, by name.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,19 +14,19 @@ use crate::raft::{RaftConsenter, RaftValidator};
 use crate::requirements::Requirements;
 use crate::solo::{SOLO, SoloConsenter};
 
-/// One consensus type, as a node knows it.
+/// The components of a consensus type.
 #[derive(Clone)]
 pub struct ConsenterType {
     /// Reads the members of its channels.
     pub membership: Arc<dyn Membership>,
-    /// Checks its part of configs.
+    /// Validates the consensus settings in configs.
     pub validator: Arc<dyn MetadataValidator>,
-    /// Makes its chains; none where this node runs none of them.
+    /// Creates chains; `None` if this node cannot run the type.
     pub consenter: Option<Arc<dyn Consenter>>,
 }
 
 impl ConsenterType {
-    /// A type whose three parts are one value.
+    /// Creates a type from one value that implements all three traits.
     pub fn new(parts: impl Membership + MetadataValidator + Consenter + 'static) -> Self {
         let parts = Arc::new(parts);
         Self {
@@ -37,7 +37,7 @@ impl ConsenterType {
     }
 }
 
-/// The types that this program has beside those of the build.
+/// Consensus types registered in addition to the built-in ones.
 static REGISTERED: Mutex<BTreeMap<&str, ConsenterType>> = Mutex::new(BTreeMap::new());
 
 fn registered() -> MutexGuard<'static, BTreeMap<&'static str, ConsenterType>> {
@@ -45,11 +45,11 @@ fn registered() -> MutexGuard<'static, BTreeMap<&'static str, ConsenterType>> {
     REGISTERED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Makes a consensus type known to this process: to a node that starts afterwards, and to the commands of `orderer`. `name` is
-/// that in channel configs.
+/// Registers a consensus type for this process, making it available to nodes started afterwards and to `orderer`
+/// commands. `name` is the type's name in channel configs.
 ///
 /// # Errors
-/// The name is taken, and the type that has it stays.
+/// Fails if the name is already in use. The existing type is kept.
 pub fn register_consenter(name: &'static str, known: ConsenterType) -> Result<(), NameTaken> {
     let mut types = registered();
     if [SOLO, ETCDRAFT, BFT].contains(&name) || types.contains_key(name) {
@@ -62,9 +62,9 @@ pub fn register_consenter(name: &'static str, known: ConsenterType) -> Result<()
     Ok(())
 }
 
-/// There is a consensus type with this name.
+/// A consensus type with this name already exists.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("there is a consensus type {name} already")]
+#[error("consensus type {name} is already registered")]
 pub struct NameTaken {
     pub name: &'static str,
 }
@@ -80,24 +80,24 @@ impl fmt::Debug for ConsenterTable {
 }
 
 impl ConsenterTable {
-    /// The same with one type more, or another one under its name.
+    /// Adds a type, replacing any existing type with that name.
     #[must_use]
     pub fn with(mut self, name: &'static str, known: ConsenterType) -> Self {
         self.0.insert(name, known);
         self
     }
 
-    /// What makes the chains of this type.
+    /// Returns the consenter for this type.
     pub fn consenter(&self, kind: &str) -> Result<&Arc<dyn Consenter>, NotAvailable> {
         self.find(kind, |known| known.consenter.as_ref())
     }
 
-    /// What checks configs of this type.
+    /// Returns the config validator for this type.
     pub fn validator(&self, kind: &str) -> Result<&dyn MetadataValidator, NotAvailable> {
         self.find(kind, |known| Some(&*known.validator))
     }
 
-    /// What reads the members from `config`.
+    /// Returns the membership reader for the consensus type of `config`.
     pub fn membership(&self, config: &Bundle) -> Result<&dyn Membership, NotAvailable> {
         let kind = &config.orderer().consensus_type.kind;
         self.find(kind, |known| Some(&*known.membership))
@@ -106,7 +106,7 @@ impl ConsenterTable {
     /// [`Membership::members`] of the type that `config` names.
     ///
     /// # Errors
-    /// In words.
+    /// Returns an error message if the type is unknown or the members cannot be read.
     pub fn members(
         &self,
         config: &Bundle,
@@ -132,8 +132,8 @@ impl ConsenterTable {
     }
 }
 
-/// The consensus types of this build, and those that the program has [registered](register_consenter). BFT shares the
-/// log of `raft`; without one, neither runs.
+/// Returns the built-in and [registered](register_consenter) consensus types. BFT shares the log of `raft`, so neither
+/// can run if `raft` is `None`.
 pub fn consenters(raft: Option<RaftConsenter>) -> ConsenterTable {
     let solo = ConsenterType::new(SoloConsenter);
     let wal = raft.as_ref().map(|raft| raft.node.wal.clone());
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_registered_once_and_never_that_of_a_type_of_the_build() {
+    fn duplicate_and_built_in_names_cannot_be_registered() {
         let register = |name| register_consenter(name, ConsenterType::new(SoloConsenter));
         assert_eq!(register("own"), Ok(()));
         assert!(consenters(None).consenter("own").is_ok());

@@ -12,32 +12,32 @@ use futures::Stream;
 use futures::task::AtomicWaker;
 use protos::BlockNumber;
 
-/// The block that holds a submission, durable by now, or why there is none.
+/// The number of the durable block that contains a submission, or the reason for failure.
 pub type Outcome = Result<BlockNumber, TicketError>;
 
-/// Why a submission that was taken in has no block.
+/// Why an accepted submission has no confirmed block.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
-    /// The config moved on before its turn, and it is not valid any more. It is in no block.
+    /// A config change invalidated the submission before it was ordered. It is not in any block.
     #[error("{reason}")]
     Dropped { reason: String },
-    /// The chain ended before its turn. It is in no block.
+    /// The chain stopped before ordering the submission. It is not in any block.
     #[error("chain is stopped")]
     Halted,
-    /// The chain broke while its block was being written. It may turn up in a block.
+    /// The chain failed while the block was being written. The submission may still appear in a block.
     #[error("outcome unknown: {reason}")]
     Unknown { reason: String },
 }
 
-/// A submission's place in the order of arrival at a core. The driver counts it up.
+/// A submission's position in the order of arrival at a core. Assigned by the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TicketId(pub u64);
 
-/// Tells one arming of the batch timer from the next, so that a late fire of a stopped timer is ignored.
+/// Identifies one arming of the batch timer, so that late expiry of a stopped timer is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimerToken(pub u64);
 
-/// Makes both ends of the outcomes of `count` submissions.
+/// Creates the sending and receiving halves for the outcomes of `count` submissions.
 pub fn tickets(count: usize) -> (Completion, Tickets) {
     let shared = Arc::new(Shared {
         outcomes: Mutex::new(vec![None; count]),
@@ -57,7 +57,7 @@ struct Shared {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Vec<Option<Outcome>>> {
-        // The list is whole between any two of its changes, so a panic elsewhere leaves it usable.
+        // Each update leaves the list consistent, so poisoning can be ignored.
         self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -77,17 +77,17 @@ pub struct Tickets {
 }
 
 impl Tickets {
-    /// How many outcomes were not read yet.
+    /// Returns the number of unread outcomes.
     pub fn len(&self) -> usize {
         self.shared.lock().len() - self.next
     }
 
-    /// True when all were read.
+    /// Returns true if all outcomes have been read.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The ticket of the first submission alone; there must be one.
+    /// Returns the ticket of the first submission, which must exist.
     pub(crate) fn into_first(self) -> Ticket {
         Ticket { shared: self.shared }
     }
@@ -110,7 +110,7 @@ impl Stream for Tickets {
 
 /// The outcome of one submission, as a future.
 #[derive(Debug)]
-#[must_use = "a ticket may be dropped, but then say so"]
+#[must_use = "await the ticket or drop it explicitly"]
 pub struct Ticket {
     shared: Arc<Shared>,
 }
@@ -123,7 +123,7 @@ impl Future for Ticket {
     }
 }
 
-/// The chain's end of [`Tickets`]. What is still open when it is dropped fails as unknown.
+/// The sending half of [`Tickets`]. Dropping it resolves all open tickets as unknown.
 #[derive(Debug)]
 pub struct Completion {
     shared: Arc<Shared>,
@@ -133,7 +133,7 @@ impl Completion {
     /// Sets the outcome of those submissions in `range` that have none yet.
     pub fn resolve(&self, range: Range<usize>, outcome: &Outcome) {
         if Arc::strong_count(&self.shared) == 1 {
-            return; // nobody waits
+            return; // the tickets were dropped
         }
         for slot in &mut self.shared.lock()[range] {
             slot.get_or_insert_with(|| outcome.clone());
@@ -145,7 +145,7 @@ impl Completion {
 impl Drop for Completion {
     fn drop(&mut self) {
         let count = self.shared.lock().len();
-        let reason = "the chain ended without saying".to_owned();
+        let reason = "the chain stopped without reporting an outcome".to_owned();
         self.resolve(0..count, &Err(TicketError::Unknown { reason }));
     }
 }
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outcomes_come_in_the_order_of_the_submissions() {
+    fn outcomes_arrive_in_submission_order() {
         let (completion, mut tickets) = tickets(3);
         completion.resolve(1..2, &Err(TicketError::Halted));
         assert_eq!(tickets.next().now_or_never(), None);

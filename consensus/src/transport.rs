@@ -5,8 +5,8 @@
 //! chain <── Chain::receive(from, message) ─────── its cluster service, which knows `from` by its certificate
 //! ```
 //!
-//! A message may be lost, late, doubled or out of order with one of another [`MessageKind`]; those of one kind from
-//! one run of a sender arrive in the order they were sent, as long as the stream holds.
+//! Messages may be lost, delayed, duplicated, or reordered across [`MessageKind`]s. Messages of one kind from one run
+//! of a sender arrive in order while the stream stays open.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::member::Member;
 pub enum ClusterMessage {
     /// `orderer.ConsensusRequest`.
     Consensus {
-        /// The consenter's own: `raftpb.Message` for etcdraft.
+        /// Protocol-specific payload: `raftpb.Message` for etcdraft.
         payload: Bytes,
         /// `etcdraft.ClusterMetadata` of a leader; mostly empty.
         metadata: Bytes,
@@ -32,18 +32,18 @@ pub enum ClusterMessage {
         envelope: Envelope,
         /// The config sequence that it was checked at.
         config_seq: ConfigSeq,
-        /// Which one of the sender's it is; none from nodes that do not number them.
+        /// The sender's sequence mark; `None` from nodes that do not number envelopes.
         mark: Option<ForwardMark>,
     },
 }
 
 impl ClusterMessage {
-    /// True for an envelope that its sender does not keep: if it is lost here, it is lost.
+    /// Returns true for an envelope that the sender does not retain and therefore cannot resend.
     pub fn is_forgotten(&self) -> bool {
         matches!(self, Self::Submit { mark: None, .. })
     }
 
-    /// That of an envelope's mark.
+    /// Returns the sequence number from an envelope's mark.
     pub fn number(&self) -> Option<u64> {
         match self {
             Self::Submit { mark, .. } => mark.map(|mark| mark.number),
@@ -59,16 +59,17 @@ pub struct ForwardMark {
     pub term: u64,
     /// The run of the sender's chain.
     pub incarnation: u64,
-    /// From 1, without gaps. One with an empty envelope says that nothing through this number comes any more.
+    /// Consecutive, starting at 1. With an empty envelope, it means that no more envelopes up to this number will be
+    /// sent.
     pub number: u64,
-    /// The id that the sender has as far as it knows; older versions do not say.
+    /// The id that the sender believes it has. Older versions omit it.
     pub sender: Option<ConsenterId>,
 }
 
-/// Each kind has a stream and a bounded queue of its own towards each peer, so that none waits behind another.
+/// Each kind has its own stream and bounded queue per peer, to avoid head-of-line blocking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MessageKind {
-    /// Small and urgent: heartbeats, votes, their answers, and answers to appends.
+    /// Small, urgent messages: heartbeats, votes, their responses, and append responses.
     Heartbeat,
     /// Log entries and snapshots.
     Append,
@@ -82,29 +83,30 @@ pub type Peer = Member;
 /// Sends messages to the other consenters of a channel. Never blocks or waits. Messages may be lost; those of a kind keep
 /// their order.
 pub trait Transport: Send + Sync {
-    /// The others from now on: connections to new ones are made, those to old ones end once the entries queued for them
-    /// have left, and calls are taken from these alone.
+    /// Replaces the peer set. Connects to new peers, disconnects from removed peers once their queued entries are sent,
+    /// and accepts calls only from the new set.
     fn set_peers(&self, peers: Vec<Peer>);
 
-    /// Queues a message. A full queue drops it and says so; for [`MessageKind::Append`] and
-    /// [`MessageKind::Heartbeat`] raft sends again, for [`MessageKind::Submit`] the core does.
+    /// Queues a message. If the queue is full, drops the message and returns an error. Raft retransmits
+    /// [`MessageKind::Append`] and [`MessageKind::Heartbeat`] messages, and the core retransmits
+    /// [`MessageKind::Submit`] messages.
     fn send(&self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) -> Result<(), SendError>;
 
-    /// Throws away what waits as [`MessageKind::Heartbeat`]: this node leads no more. A peer that hears of it only when it
-    /// is reached again would take it for its leader, and wait for it.
+    /// Discards queued [`MessageKind::Heartbeat`] messages after this node loses leadership. A peer that received them
+    /// on reconnecting would treat this node as its leader and wait for it.
     fn forget_heartbeats(&self);
 
-    /// How often the submit stream to each peer was made since the start. Each time, what was queued for it before
-    /// is thrown away first: the core hands it again.
+    /// Counts how often the submit stream to each peer has been opened. Each reopening discards the queued messages,
+    /// and the core resends them.
     fn submit_streams(&self) -> watch::Receiver<BTreeMap<ConsenterId, u64>>;
 
-    /// Whether a peer looks at [`ForwardMark`]s: it runs this software, as far as is known.
+    /// Whether a peer is believed to run this software and thus to support [`ForwardMark`]s.
     fn takes_marks(&self, _to: ConsenterId) -> bool {
         true
     }
 
-    /// Whether a peer has ended the last submit stream, and keeps none since: it does not count this node among the
-    /// consenters, or does not have the channel.
+    /// Whether a peer closed the last submit stream and has rejected streams since, because it does not list this node
+    /// as a consenter or does not have the channel.
     fn is_refused_by(&self, _peer: ConsenterId) -> bool {
         false
     }
@@ -115,10 +117,10 @@ pub trait Transport: Send + Sync {
 pub enum SendError {
     #[error("consenter {0} is not a peer")]
     UnknownPeer(ConsenterId),
-    /// It takes messages more slowly than they come.
+    /// The peer receives messages more slowly than they are queued.
     #[error("the queue to consenter {0} is full")]
     Full(ConsenterId),
-    /// There is no connection to it now.
+    /// There is currently no connection to the peer.
     #[error("consenter {0} is not connected")]
     NotConnected(ConsenterId),
 }

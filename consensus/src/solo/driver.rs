@@ -57,7 +57,7 @@ impl Driver {
         tokio::spawn(driver.run(tokio::spawn(writer.run())))
     }
 
-    /// Runs the chain to its end. All tickets are resolved then.
+    /// Runs the chain until it stops. All tickets are resolved on return.
     async fn run(mut self, writer: JoinHandle<()>) -> DriverExit {
         let mut halting = false;
         loop {
@@ -66,10 +66,10 @@ impl Driver {
             }
             let wants_more = self.core.accepts() && self.backlog.is_empty();
             tokio::select! {
-                biased; // what frees the core comes before what fills it
+                biased; // drain the core before submitting more
                 event = self.events.recv() => match event {
                     Some(event) => self.step(event),
-                    None => self.exit = Some(DriverExit::Failed(panic("writer", "it ended before its driver"))),
+                    None => self.exit = Some(DriverExit::Failed(panic("writer", "the writer exited before its driver"))),
                 },
                 token = self.timer.fired() => self.step(Event::BatchTimerFired { token }),
                 () = asked_to_halt(&mut self.halt), if !halting => {
@@ -87,7 +87,7 @@ impl Driver {
         }
     }
 
-    /// Passes submissions from the mailbox to the core while that accepts them.
+    /// Passes submissions from the mailbox to the core while the core accepts them.
     fn submit(&mut self) {
         for _ in 0..SUBMITTED_AT_ONCE_MAX {
             if !self.core.accepts() {
@@ -108,7 +108,7 @@ impl Driver {
         self.core.step(event, &*self.support, &mut actions);
         actions.drain(..).for_each(|action| self.start(action));
         self.stopwatch.settled();
-        self.actions = actions; // keeps its memory for the next step
+        self.actions = actions; // reuse the allocation in the next step
     }
 
     fn start(&mut self, action: Action) {
@@ -130,7 +130,7 @@ impl Driver {
             }
             Action::Resolve { through, outcome } => self.backlog.open.resolve(through, &outcome),
             Action::ResolveOne { ticket, outcome } => {
-                // The client may have had SUCCESS already, so this is the only trace.
+                // The client may already have received SUCCESS, so this log line is the only record.
                 let dropped = self.shared.dropped.fetch_add(1, Ordering::Relaxed) + 1;
                 tracing::warn!(channel = %self.support.channel_id(), dropped, ?outcome, "submission dropped");
                 self.backlog.open.resolve_one(ticket, &outcome);
@@ -142,9 +142,9 @@ impl Driver {
     }
 
     fn hand_over(&mut self, job: Job) {
-        // If it is closed, its events end as well, and with them this driver.
+        // If the job channel is closed, the event channel closes too, which stops this driver.
         if let Err(mpsc::error::TrySendError::Full(_)) = self.jobs.try_send(job) {
-            unreachable!("the core cut more blocks than it may");
+            unreachable!("the core exceeded the limit of in-flight blocks");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Solo: one orderer that orders by itself.
+//! Solo: ordering by a single node.
 //!
 //! ```text
 //! enqueue_all ──> mailbox ──> driver ── jobs ──> writer ──> ConsenterSupport
@@ -10,11 +10,11 @@
 //! The channel's consensus type is `solo` and its metadata empty (`docs/spec/rules.md` §8.3); batches and the
 //! batch timer follow `docs/spec/behaviour.md` §3.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`core`] | [`SoloCore`](core::SoloCore): events in, actions out; pure |
 //! | `driver` | the task around the core |
-//! | `writer` | the task that makes blocks and hands them to the support |
+//! | `writer` | the task that creates blocks and passes them to the support |
 //! | `chain` | [`SoloConsenter`] |
 
 mod chain;

@@ -1,6 +1,6 @@
-//! The writer task: makes blocks and hands them to the support, in order, many at a time.
+//! The writer task: creates blocks and passes them to the support in order, with many writes in flight.
 //!
-//! A task of its own, so that hashing, signing and syncing of one block overlap with cutting the next ones.
+//! It is a separate task so that hashing, signing and syncing a block overlap with cutting the next blocks.
 
 use std::sync::Arc;
 
@@ -15,15 +15,15 @@ use super::core::{BLOCKS_CUT_MAX, Event};
 use crate::consenter::ConsenterMetadata;
 use crate::support::{ConsenterSupport, WriteError};
 
-/// A block to make and write.
+/// A block to create and write.
 #[derive(Debug)]
 pub(super) enum Job {
-    /// Of normal envelopes.
+    /// A block of normal envelopes.
     Block {
         number: BlockNumber,
         batch: Vec<Envelope>,
     },
-    /// Of one config envelope.
+    /// A block with one config envelope.
     ConfigBlock { number: BlockNumber, envelope: Envelope },
 }
 
@@ -31,7 +31,7 @@ pub(super) enum Job {
 /// [`BLOCKS_CUT_MAX`] blocks ahead of the last event.
 pub(super) type WriterChannels = (mpsc::Sender<Job>, mpsc::Receiver<Event>);
 
-/// Makes blocks of jobs, writes them and reports each.
+/// Creates and writes a block for each job, and reports the result.
 pub(super) struct Writer {
     support: Arc<dyn ConsenterSupport>,
     jobs: mpsc::Receiver<Job>,
@@ -39,7 +39,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// A writer and the driver's ends.
+    /// Creates a writer and the driver's ends of its channels.
     pub(super) fn new(support: Arc<dyn ConsenterSupport>) -> (Self, WriterChannels) {
         let (job_sender, jobs) = mpsc::channel(BLOCKS_CUT_MAX);
         let (events, event_receiver) = mpsc::channel(BLOCKS_CUT_MAX);
@@ -57,7 +57,7 @@ impl Writer {
         let mut more = true;
         while more || !writing.is_empty() {
             tokio::select! {
-                biased; // hand over all there is before waiting: one sync then covers it
+                biased; // submit all queued blocks before waiting, so that one sync covers them
                 job = self.jobs.recv(), if more => match job {
                     Some(job) => writing.push_back(self.hand_over(job)),
                     None => more = false,
@@ -74,7 +74,7 @@ impl Writer {
         }
     }
 
-    /// Passes the block to the support at once; the future returns the event.
+    /// Passes the block to the support immediately. The future resolves to the resulting event.
     fn hand_over(&self, job: Job) -> BoxFuture<'static, Event> {
         match job {
             Job::Block { number, batch } => {

@@ -1,4 +1,4 @@
-//! Whole chains in tests: what is submitted to them, what must come of it, and waiting for it.
+//! Test helpers that submit to whole chains, wait for them and check outcomes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,10 +12,10 @@ use crate::chain::{Chain, Submission};
 use crate::ticket::Outcome;
 use crate::wal::EngineLog;
 
-/// Between two looks at something that is waited for, and how many there are at most.
+/// Polling interval and maximum number of polls.
 pub(crate) const WAIT: Duration = Duration::from_millis(5);
 pub(crate) const WAITS_MAX: usize = 8000;
-/// For everything that a chain promises.
+/// Timeout for operations that a chain guarantees to complete.
 pub(crate) const IN_TIME: Duration = Duration::from_mins(1);
 
 /// Submits a few at a time, and waits for their outcomes.
@@ -32,7 +32,7 @@ pub(crate) fn names(stream: &str, count: usize) -> Vec<String> {
     (0..count).map(|number| format!("{stream} {number:05}")).collect()
 }
 
-/// Checks that each name is where its outcome says.
+/// Asserts that each envelope is in the block that its outcome reports.
 pub(crate) fn assert_found(blocks: &[Vec<String>], names: &[String], outcomes: &[Outcome]) {
     for (name, outcome) in names.iter().zip(outcomes) {
         let BlockNumber(number) = *outcome.as_ref().unwrap();
@@ -51,7 +51,7 @@ pub(crate) fn assert_exactly_once(blocks: &[Vec<String>], expected: usize) {
     assert_eq!(counts.len(), expected);
 }
 
-/// Waits until whoever had the log open before has let go of it.
+/// Opens the log, waiting for the previous owner to release it.
 #[expect(
     clippy::disallowed_methods,
     reason = "the test's own thread, on which no chain runs"
@@ -63,10 +63,13 @@ pub(crate) fn open_log(folder: &Path) -> EngineLog {
             opened => return opened.unwrap(),
         }
     }
-    panic!("nobody lets go of the log in {}", folder.display());
+    panic!(
+        "timed out waiting for the log in {} to be released",
+        folder.display()
+    );
 }
 
-/// Waits until `found` finds something.
+/// Polls `found` until it returns a value.
 pub(crate) async fn until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
     for _ in 0..WAITS_MAX {
         if let Some(found) = found() {
@@ -74,5 +77,5 @@ pub(crate) async fn until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -
         }
         tokio::time::sleep(WAIT).await;
     }
-    panic!("waited too long for {what}");
+    panic!("timed out waiting for {what}");
 }

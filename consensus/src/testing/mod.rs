@@ -1,4 +1,4 @@
-//! Envelopes with names, files of the vectors, and what is logged, for the tests of this crate.
+//! Test helpers: named envelopes, test vector files and log capture.
 
 use std::fmt::{Debug, Write};
 use std::sync::{Arc, Mutex};
@@ -52,7 +52,7 @@ pub(crate) fn config(name: &str, config_seq: u64) -> Submission {
     }
 }
 
-/// What `log` logs: the target of each event, and its level, message and fields as the console of the process shows them.
+/// Runs `log` and returns the target of each logged event, with its level, message and fields in console format.
 pub(crate) fn logged(log: impl FnOnce()) -> Vec<(&'static str, String)> {
     let page = Page::default();
     tracing::subscriber::with_default(page.clone(), log);
@@ -63,7 +63,7 @@ pub(crate) fn logged(log: impl FnOnce()) -> Vec<(&'static str, String)> {
 struct Page(Arc<Mutex<Vec<(&'static str, String)>>>);
 
 impl Subscriber for Page {
-    /// As the console: events alone, and no questions whether one would be logged.
+    /// Like the console, enables only events and not `enabled!` hints.
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event()
     }

@@ -2,7 +2,7 @@
 //!
 //! A core asks for a [`LogWrite`]. Its driver passes the write to the writer thread, and reports when it is durable.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `state` | [`LogState`], [`LogWrite`]: the content of a channel's log |
 //! | [`storage`] | [`EngineLog`]: the implementation on disk |
@@ -43,8 +43,8 @@ pub trait Wal: Send + Sync {
     /// Writes in order, and syncs. After a crash during the call, a prefix of `writes` is stored.
     fn write(&self, writes: &[(ChannelId, LogWrite)]) -> Result<(), LogError>;
 
-    /// Durably reduces the log to the promises of a member whose channel is removed from this node only. Keeps nothing if the
-    /// node has never participated.
+    /// Durably reduces the log to the state that other members rely on, when the channel is removed from this node
+    /// only. Keeps nothing if the node has never participated.
     fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError>;
 
     /// Durably deletes the log. Of a [retired](Self::retire) log it deletes only the folders that tools inspect.
@@ -69,8 +69,8 @@ impl SharedWal {
         }
     }
 
-    /// Delays the chains that use this log until `serving` is true, so that the process log has the end of the startup before
-    /// the first leader (`docs/spec/dropin.md` §2).
+    /// Delays the chains that use this log until `serving` is true, so that the end of startup is logged before the
+    /// first leader (`docs/spec/dropin.md` §2).
     #[must_use]
     pub fn starting_with(self, serving: watch::Receiver<bool>) -> Self {
         Self { serving, ..self }

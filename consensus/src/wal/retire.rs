@@ -13,7 +13,7 @@ use crate::wal::{
     Checkpoint, EntryKind, HardState, LogEntry, LogState, LogWrite, MembersAt, RetiredLogOrigin,
 };
 
-/// Most bytes of committed entries that are kept: far more than members lag in a healthy cluster.
+/// Maximum bytes of committed entries to keep; far more than members lag in a healthy cluster.
 const KEPT_BYTES: usize = 2 << 20;
 
 /// The write that reduces `log`; none if this node has never participated, or the log is reduced already.
@@ -26,7 +26,7 @@ pub fn retire(log: &LogState, retired: RetiredLogOrigin) -> Option<LogWrite> {
         ..LogWrite::default()
     };
     let Some(checkpoint) = checkpoint(log) else {
-        return Some(write); // all of it stays
+        return Some(write); // keep the whole log
     };
     let commit = log.hard_state.commit.max(checkpoint.index);
     write.hard_state = Some(HardState {
@@ -73,8 +73,8 @@ fn checkpoint(log: &LogState) -> Option<Checkpoint> {
     })
 }
 
-/// Index of the checkpoint: enough entries stay, and it is not before an existing checkpoint or the last change of
-/// voters.
+/// Chooses a checkpoint index that retains enough entries and does not precede an existing checkpoint or the last voter
+/// change.
 fn checkpoint_index(log: &LogState, committed: u64) -> u64 {
     let covered = log.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index);
     let (first, mut bytes) = (log.members.index.max(covered), 0);
@@ -153,8 +153,8 @@ mod tests {
         }
     }
 
-    /// Two members, blocks 1 to 3 in entries 4, 5, 7; entry 6 adds a third; 8 is not known to be committed. Block 3 is
-    /// larger than what stays.
+    /// Returns a log of two members with blocks 1 to 3 in entries 4, 5 and 7. Entry 6 adds a third member, and entry 8
+    /// is not known to be committed. Block 3 exceeds the retention limit.
     fn log() -> LogState {
         let change = VoterChange::encode;
         LogState {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_stands_for_what_is_too_much_to_stay() {
+    fn checkpoint_replaces_entries_beyond_retention_limit() {
         let mut log = log();
         let write = retire(&log, retired()).unwrap();
         log.apply(&write);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_blocks_stay_since_no_other_ledger_may_have_them() {
+    fn newest_blocks_are_retained() {
         let mut log = log();
         log.entries[6].data = block(3);
         log.members = MembersAt {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_committed_block_the_log_stays_as_it_is() {
+    fn log_without_committed_block_is_unchanged() {
         let mut log = log();
         log.hard_state.commit = 3;
         let write = retire(&log, retired()).unwrap();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_checkpoint_counts_where_nothing_was_committed_since() {
+    fn earlier_checkpoint_is_reused_without_new_commits() {
         let mut log = log();
         let earlier = Checkpoint {
             index: 7,

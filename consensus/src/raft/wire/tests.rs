@@ -24,7 +24,7 @@ fn block_bytes(number: u64) -> Bytes {
         .into()
 }
 
-/// A follower in term 2 of members 1 to 3, whose entries 4 to 6 are blocks 1 to 3, 5 of them committed.
+/// Returns a term-2 follower among members 1 to 3. Entries 4 to 6 hold blocks 1 to 3, and the commit index is 5.
 fn follower() -> Node {
     follower_among(&[OWN, PEER, OTHER])
 }
@@ -58,7 +58,7 @@ fn follower_among(voters: &[ConsenterId]) -> Node {
 }
 
 #[test]
-fn a_leader_that_falls_silent_is_forgotten_also_by_who_is_no_voter() {
+fn silent_leader_is_forgotten_even_by_non_voters() {
     for voters in [&[OWN, PEER, OTHER][..], &[PEER, OTHER]] {
         let mut node = follower_among(voters);
         settle(&mut node);
@@ -72,7 +72,7 @@ fn a_leader_that_falls_silent_is_forgotten_also_by_who_is_no_voter() {
 }
 
 #[test]
-fn a_granted_vote_waits_for_the_disk_also_where_its_sender_leads_in_the_same_step() {
+fn granted_vote_waits_for_sync_even_if_sender_becomes_leader() {
     let mut node = follower_among(&[OWN, PEER]);
     settle(&mut node);
     let vote = message(Type::Vote, |vote| {
@@ -89,7 +89,7 @@ fn a_granted_vote_waits_for_the_disk_also_where_its_sender_leads_in_the_same_ste
     assert!(ready.persisted_messages.iter().any(to_peer));
 }
 
-/// The same, elected in term 3.
+/// Returns the node from `follower` after its election in term 3.
 fn leader() -> Node {
     let mut node = follower();
     settle(&mut node);
@@ -104,7 +104,7 @@ fn leader() -> Node {
     node
 }
 
-/// Everything raft wants is durable at once.
+/// Processes all Raft output, treating every write as immediately durable.
 fn settle(node: &mut Node) {
     while node.has_ready() {
         let output = node.take_ready();
@@ -236,14 +236,14 @@ fn snap(state: Option<Snapshot>) -> raftpb::Message {
 }
 
 #[test]
-fn a_good_append_is_taken() {
+fn valid_append_is_accepted() {
     let mut node = follower();
     step(&mut node, PEER, &append(vec![entry(7, 2, 4), entry(8, 2, 5)])).unwrap();
     assert_eq!((node.last_index(), node.commit()), (8, 6));
 }
 
 #[test]
-fn what_is_sent_reads_as_it_was() {
+fn sent_messages_round_trip() {
     let mut node = leader();
     let confirmation = message(Type::AppResp, |answer| (answer.term, answer.index) = (3, 7));
     step(&mut node, PEER, &confirmation).unwrap();
@@ -268,7 +268,7 @@ fn fields_of_value_zero_are_written() {
 
 /// etcd raft 3.5, which is in Fabric v2.5.0 to v2.5.15 and v3.0.0 to v3.1.4, has no message without a snapshot.
 #[test]
-fn what_is_committed_is_told_beside_an_empty_snapshot_as_well() {
+fn commit_index_is_read_despite_empty_snapshot() {
     const EMPTY_SNAPSHOT: &[u8] = b"\x4a\x0a\x12\x08\x0a\x02\x28\x00\x10\x00\x18\x00";
     let append: [&[u8]; 3] = [
         // Type, to, from, term, log term, index, commit.
@@ -305,7 +305,7 @@ fn an_oversized_message_is_refused() {
 }
 
 #[test]
-fn a_sender_speaks_for_itself() {
+fn mismatched_sender_id_is_refused() {
     let heartbeat = message(Type::Heartbeat, |heartbeat| heartbeat.from = 3);
     assert_eq!(
         refusal(&heartbeat),
@@ -320,7 +320,7 @@ fn a_message_to_another_id_is_refused() {
 }
 
 #[test]
-fn types_that_members_do_not_send_are_refused() {
+fn unexpected_message_types_are_refused() {
     for kind in [0, 1, 2, 10, 11, 12, 13, 15, 16, 19, 20, 21, 22, 23, 24, -1] {
         let message = message(Type::Hup, |message| message.r#type = kind);
         let expected = format!("message type {kind} is not one that members send each other");
@@ -360,7 +360,7 @@ fn a_gap_in_the_entries_is_refused() {
 }
 
 #[test]
-fn falling_and_future_terms_of_entries_are_refused() {
+fn decreasing_and_future_entry_terms_are_refused() {
     let falling = append(vec![entry(7, 1, 4)]);
     assert_eq!(
         refusal(&falling),
@@ -374,7 +374,7 @@ fn falling_and_future_terms_of_entries_are_refused() {
 }
 
 #[test]
-fn blocks_that_do_not_follow_are_refused() {
+fn non_consecutive_blocks_are_refused() {
     let skipped = append(vec![entry(7, 2, 5)]);
     assert_eq!(
         refusal(&skipped),
@@ -388,7 +388,7 @@ fn blocks_that_do_not_follow_are_refused() {
 }
 
 #[test]
-fn an_own_entry_that_gives_way_says_nothing_about_the_blocks_that_follow() {
+fn overwritten_entry_does_not_constrain_later_blocks() {
     let mut node = follower();
     let append = message(Type::App, |append| {
         (append.term, append.index, append.log_term) = (4, 6, 3);
@@ -399,7 +399,7 @@ fn an_own_entry_that_gives_way_says_nothing_about_the_blocks_that_follow() {
 }
 
 #[test]
-fn entries_that_are_no_blocks_are_refused() {
+fn non_block_entries_are_refused() {
     let mut rubbish = entry(7, 2, 4);
     rubbish.data = Some(Bytes::from_static(b"\x0a\xff"));
     assert_eq!(refusal(&append(vec![rubbish])), "entry 7 is not a block");
@@ -409,7 +409,7 @@ fn entries_that_are_no_blocks_are_refused() {
 }
 
 #[test]
-fn only_changes_of_one_voter_are_taken() {
+fn only_single_voter_changes_are_accepted() {
     for (kind, id) in [(2, 4), (3, 4), (0, 0), (9, 4)] {
         let append = append(vec![change_entry(kind, id)]);
         assert_eq!(
@@ -438,7 +438,7 @@ fn a_term_has_one_leader() {
 }
 
 #[test]
-fn a_heartbeat_that_presumes_what_is_not_there_means_a_lost_log() {
+fn heartbeat_commit_beyond_log_indicates_log_loss() {
     let heartbeat = message(Type::Heartbeat, |heartbeat| heartbeat.commit = 7);
     let error = step(&mut follower(), PEER, &heartbeat).unwrap_err();
     assert_eq!(error, Refusal::Lost { commit: 7, last: 6 });
@@ -449,14 +449,14 @@ fn a_heartbeat_that_presumes_what_is_not_there_means_a_lost_log() {
 }
 
 #[test]
-fn a_leader_believes_no_confirmation_of_what_it_did_not_send() {
+fn leader_refuses_ack_for_unsent_entry() {
     let answer = message(Type::AppResp, |answer| (answer.term, answer.index) = (3, 99));
     let error = step(&mut leader(), PEER, &answer).unwrap_err();
     assert_eq!(error, Refusal::Unsent { index: 99, last: 7 });
 }
 
 #[test]
-fn a_leader_believes_no_confirmation_of_another_entry_than_its_own() {
+fn leader_refuses_ack_with_mismatched_entry_term() {
     let answer = |index, term| {
         message(Type::AppResp, |answer| {
             (answer.term, answer.index, answer.log_term) = (3, index, term);
@@ -477,7 +477,7 @@ fn a_leader_believes_no_confirmation_of_another_entry_than_its_own() {
 }
 
 #[test]
-fn a_confirmation_says_of_which_term_the_entry_is() {
+fn append_ack_carries_entry_term() {
     let mut node = follower();
     settle(&mut node);
     let append = append(vec![entry(7, 2, 4)]);
@@ -494,7 +494,7 @@ fn a_confirmation_says_of_which_term_the_entry_is() {
 }
 
 #[test]
-fn a_leader_contradicts_what_is_committed_here_if_it_has_another_entry_there() {
+fn conflict_with_committed_entry_is_flagged() {
     let contradicts = |change: fn(&mut raftpb::Message)| {
         let mut append = append(vec![entry(7, 4, 4)]);
         append.term = 4;
@@ -533,9 +533,9 @@ fn a_leader_contradicts_what_is_committed_here_if_it_has_another_entry_there() {
     }));
 }
 
-/// Etcd's raft of Fabric 2.4 and before does so.
+/// The etcd Raft version in Fabric 2.4 and earlier sends such rejections.
 #[test]
-fn a_refusal_that_names_an_entry_beyond_the_leaders_last_is_followed_by_an_earlier_one() {
+fn reject_hint_beyond_leader_log_retries_earlier_entry() {
     let mut node = leader();
     let refusal = message(Type::AppResp, |answer| {
         (answer.term, answer.index) = (3, 6);
@@ -551,7 +551,7 @@ fn a_refusal_that_names_an_entry_beyond_the_leaders_last_is_followed_by_an_earli
 }
 
 #[test]
-fn broken_snapshots_are_refused() {
+fn malformed_snapshots_are_refused() {
     let mut learners = snapshot(&[1, 2]);
     learners
         .metadata
@@ -592,7 +592,7 @@ fn broken_snapshots_are_refused() {
 }
 
 #[test]
-fn a_good_snapshot_replaces_the_log() {
+fn valid_snapshot_replaces_the_log() {
     let mut node = follower();
     step(&mut node, PEER, &snap(Some(snapshot(&[1, 2])))).unwrap();
     assert_eq!((node.last_index(), node.commit()), (20, 20));
@@ -600,7 +600,7 @@ fn a_good_snapshot_replaces_the_log() {
 }
 
 #[test]
-fn entries_and_states_stand_only_where_they_belong() {
+fn entries_and_snapshots_in_wrong_message_types_are_refused() {
     let mut heartbeat = message(Type::Heartbeat, |_| {});
     heartbeat.entries = vec![entry(7, 2, 4)];
     assert_eq!(
@@ -699,7 +699,7 @@ proptest! {
     }
 
     #[test]
-    fn no_run_of_well_formed_messages_makes_raft_panic(
+    fn well_formed_message_sequences_never_panic(
         messages in prop::collection::vec((any_message(), any::<bool>()), 1..24),
         leads in any::<bool>(),
     ) {
@@ -707,7 +707,7 @@ proptest! {
         for (message, ticks) in messages {
             let from = ConsenterId(message.from);
             let incoming = read(from, &message.encode_to_vec().into(), &node);
-            // The core holds these back while they could not be answers to anything.
+            // The core drops vote responses that arrive before the request could have been sent.
             let is_early = |incoming: &Incoming| incoming.class == MessageClass::VoteResponse && !node.is_all_persisted();
             if let Ok(incoming) = incoming
                 && !is_early(&incoming)

@@ -1,4 +1,4 @@
-//! `SoloCore`: what a chain of one orderer does, as a function of events.
+//! `SoloCore`: the pure state machine of a single-orderer chain.
 //!
 //! ```text
 //! Submitted ─> stale? ── yes ─> Revalidate ─> refused ─────────────────────> ResolveOne
@@ -10,9 +10,9 @@
 //! Halt ────────────────────────────────> cut ──────────> WriteBlock          (last one) ─> Finish
 //! ```
 //!
-//! Blocks get their numbers here, when they are cut; the driver reports them in that order. Between a config
-//! block and its coming into force nothing is taken in ([`SoloCore::accepts`]), so everything in the cutter was
-//! checked against the config in force, and a config block always finds the one before it applied.
+//! Blocks are numbered when they are cut, and the driver reports them in that order. No submissions are accepted until
+//! a config block is applied ([`SoloCore::accepts`]), so all envelopes in the cutter were validated against the current
+//! config, and each config block follows an applied config.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,28 +25,28 @@ use crate::consenter::Members;
 use crate::support::{BatchConfig, Revalidate, RevalidateError, WriteError};
 use crate::ticket::{Outcome, TicketError, TicketId, TimerToken};
 
-/// Most blocks in flight while submissions are accepted. Enough that small blocks cut during one sync share
-/// the next: 64 blocks of ten are 13 ms at 50,000 envelopes a second.
+/// Maximum number of in-flight blocks while submissions are accepted. Large enough that small blocks cut during one
+/// sync share the next sync: 64 blocks of ten envelopes are 13 ms at 50,000 envelopes per second.
 pub const BLOCKS_IN_FLIGHT_MAX: usize = 64;
 
-/// Most bytes of envelopes in such blocks. Bounds the memory of a channel whose disk is slow.
+/// Maximum envelope bytes in in-flight blocks. Bounds a channel's memory use when the disk is slow.
 pub const BYTES_IN_FLIGHT_MAX: usize = 16 << 20;
 
-/// Most blocks ever in flight: the last accepted submission may cut two, or one and leave a batch that the
-/// timer cuts.
+/// Hard limit on in-flight blocks: the last accepted submission may cut two blocks, or cut one and leave a batch for
+/// the timer.
 pub const BLOCKS_CUT_MAX: usize = BLOCKS_IN_FLIGHT_MAX + 1;
 
 #[derive(Debug)]
 pub enum Event {
     /// The next submission. Only while [`SoloCore::accepts`].
     Submitted {
-        /// Higher than every one before; the first is at least 1.
+        /// Strictly increasing, starting at 1 or higher.
         ticket: TicketId,
         submission: Submission,
     },
-    /// The timer of [`Action::ArmBatchTimer`] ran out.
+    /// The timer set by [`Action::ArmBatchTimer`] expired.
     BatchTimerFired {
-        /// The one it was armed with.
+        /// The token with which the timer was armed.
         token: TimerToken,
     },
     /// A block of normal envelopes is durable. Reported in order, once each.
@@ -54,22 +54,21 @@ pub enum Event {
         /// The oldest block not reported yet.
         number: BlockNumber,
     },
-    /// A config block is durable and its config in force.
+    /// A config block is durable and its config is applied.
     ConfigApplied {
         /// The oldest block not reported yet.
         number: BlockNumber,
-        /// Sequence of the config now in force.
+        /// Sequence of the new config.
         config_seq: ConfigSeq,
-        /// How it wants batches cut.
+        /// Batch settings of the new config.
         batch: BatchConfig,
     },
-    /// A config block is durable, and the config in force gives the channel another consensus type. The last event a core
-    /// needs.
+    /// A config block that changes the consensus type is durable and applied. This is a terminal event.
     TypeChanged {
         /// The oldest block not reported yet.
         number: BlockNumber,
     },
-    /// A block could not be written. The last event a core needs.
+    /// A block could not be written. This is a terminal event.
     WriteFailed(WriteError),
     /// Order the accepted submissions, then finish. No submission follows.
     Halt,
@@ -79,19 +78,19 @@ pub enum Event {
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Action {
-    /// Make a block of these and write it; report [`Event::Written`] or [`Event::WriteFailed`].
+    /// Create a block from the batch and write it; report [`Event::Written`] or [`Event::WriteFailed`].
     WriteBlock {
-        /// The number it will have.
+        /// The block's number.
         number: BlockNumber,
-        /// Its entries; at least one.
+        /// The block's envelopes; never empty.
         batch: Vec<Envelope>,
     },
-    /// Make a block of this config envelope and write it; report [`Event::ConfigApplied`], [`Event::TypeChanged`] or
+    /// Create a block from the config envelope and write it; report [`Event::ConfigApplied`], [`Event::TypeChanged`] or
     /// [`Event::WriteFailed`].
     WriteConfigBlock {
-        /// The number it will have.
+        /// The block's number.
         number: BlockNumber,
-        /// Its only entry.
+        /// The block's only envelope.
         envelope: Envelope,
     },
     /// Report [`Event::BatchTimerFired`] when `after` has passed. No other timer runs.
@@ -110,7 +109,7 @@ pub enum Action {
         ticket: TicketId,
         outcome: Outcome,
     },
-    /// The chain is broken and does nothing more.
+    /// The chain has failed and stops.
     Errored(WriteError),
     /// All accepted submissions are durable; the chain ends.
     Finish,
@@ -151,7 +150,7 @@ enum CoreState {
 }
 
 impl SoloCore {
-    /// A core for a chain of `height` blocks, all durable, under the config in force.
+    /// Creates a core for a ledger of `height` durable blocks, with the current config.
     pub fn new(height: Height, config_seq: ConfigSeq, batch: BatchConfig) -> Self {
         Self {
             cutter: Receiver::new(batch.limits),
@@ -167,8 +166,8 @@ impl SoloCore {
         }
     }
 
-    /// True while submissions are accepted: not while a config block is being written, too much is in flight,
-    /// or the chain ends.
+    /// Whether submissions are accepted. False while a config block is being written, the in-flight limit is reached,
+    /// or the chain is stopping.
     pub fn accepts(&self) -> bool {
         self.state == CoreState::Running
             && self.in_flight.len() < BLOCKS_IN_FLIGHT_MAX
@@ -176,7 +175,7 @@ impl SoloCore {
             && !self.in_flight.back().is_some_and(|block| block.is_config)
     }
 
-    /// Handles an event and appends the actions to `actions`. `rules` are those of the config in force.
+    /// Handles an event and appends the resulting actions to `actions`. `rules` must reflect the current config.
     pub fn step(&mut self, event: Event, rules: &dyn Revalidate, actions: &mut Vec<Action>) {
         match event {
             Event::Submitted { ticket, submission } => self.submitted(ticket, submission, rules, actions),
@@ -220,8 +219,11 @@ impl SoloCore {
         rules: &dyn Revalidate,
         actions: &mut Vec<Action>,
     ) {
-        assert!(self.accepts(), "a submission was offered while none is taken");
-        assert!(ticket > self.newest, "tickets must rise");
+        assert!(
+            self.accepts(),
+            "submission received while the core is not accepting"
+        );
+        assert!(ticket > self.newest, "ticket ids must increase");
         let kind = submission.kind;
         match self.up_to_date(submission, rules) {
             Ok(envelope) if kind == SubmissionKind::Config => self.order_config(ticket, envelope, actions),
@@ -233,7 +235,7 @@ impl SoloCore {
         }
     }
 
-    /// The envelope as it may be ordered under the config in force.
+    /// Returns the envelope to order, revalidating it if the config has changed.
     fn up_to_date(
         &self,
         submission: Submission,
@@ -264,7 +266,7 @@ impl SoloCore {
         actions.push(Action::WriteConfigBlock { number, envelope });
     }
 
-    /// Makes a block of what is pending, if anything is.
+    /// Cuts a block from the pending envelopes, if any.
     fn cut(&mut self, actions: &mut Vec<Action>) {
         let batch = self.cutter.cut();
         if !batch.is_empty() {
@@ -344,7 +346,8 @@ impl SoloCore {
         actions.push(Action::Errored(error));
     }
 
-    /// The timer runs exactly while envelopes are pending; a cut that leaves some never restarts it.
+    /// Keeps the timer armed exactly while envelopes are pending. A cut that leaves envelopes pending does not restart
+    /// it.
     fn retime(&mut self, actions: &mut Vec<Action>) {
         match (self.cutter.is_pending(), self.timer) {
             (true, None) => {

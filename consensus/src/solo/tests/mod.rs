@@ -1,4 +1,4 @@
-//! The whole chain over a support in memory, with paused time.
+//! Tests of the whole chain with an in-memory support and paused time.
 
 mod support;
 
@@ -50,7 +50,7 @@ impl World {
         self.chain.enqueue_all(submissions).await.unwrap()
     }
 
-    /// Small envelopes of these names, at sequence 1.
+    /// Submits small envelopes with these names at config sequence 1.
     async fn submit_names(&self, names: &[&str]) -> Tickets {
         self.submit(names.iter().map(|name| normal(name, 10, 1)).collect())
             .await
@@ -67,13 +67,13 @@ async fn outcomes(tickets: Tickets) -> Vec<Outcome> {
     tickets.collect().await
 }
 
-/// Lets the chain's tasks run until they have nothing to do, without passing a batch timeout.
+/// Runs the chain's tasks until they are idle, without reaching the batch timeout.
 async fn settle() {
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_waits_for_the_timeout_and_no_longer() {
+async fn batch_is_cut_exactly_at_the_timeout() {
     let world = World::start(FakeSupport::new());
     let tickets = world.submit_names(&["a"]).await;
     settle().await;
@@ -89,7 +89,7 @@ async fn a_batch_waits_for_the_timeout_and_no_longer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tickets_of_one_call_tell_their_own_blocks() {
+async fn tickets_of_one_call_report_their_own_blocks() {
     let world = World::start(FakeSupport::new());
     let tickets = world.submit_names(&["a", "b", "c", "d"]).await;
     let numbers = [1, 1, 1, 2].map(|number| Ok(BlockNumber(number)));
@@ -129,7 +129,7 @@ async fn callers_wait_while_the_disk_stalls() {
         let offer = world.chain.enqueue(normal("x", ENVELOPE_BYTES, 1));
         match timeout(Duration::from_secs(1), offer).await {
             Ok(ticket) => drop(ticket.unwrap()),
-            Err(_) => break, // dropped while it waited: withdrawn
+            Err(_) => break, // dropping the waiting future cancels the call
         }
         taken += 1;
     }
@@ -141,7 +141,7 @@ async fn callers_wait_while_the_disk_stalls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_larger_than_the_mailbox_goes_in_alone() {
+async fn call_larger_than_mailbox_is_admitted_alone() {
     let world = World::start(FakeSupport::new());
     let large = normal("x", 2 * MAILBOX_BYTES_MAX as usize, 1);
     let ticket = world.chain.enqueue(large).await.unwrap();
@@ -149,7 +149,7 @@ async fn a_call_larger_than_the_mailbox_goes_in_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_halt_orders_everything_that_was_taken_in() {
+async fn halt_orders_all_accepted_envelopes() {
     let world = World::start(FakeSupport::with_disk(0));
     let mut calls = Vec::new();
     for call in 0..100 {
@@ -176,7 +176,7 @@ async fn a_halt_orders_everything_that_was_taken_in() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_chain_takes_nothing_in_before_its_start() {
+async fn unstarted_chain_rejects_submissions() {
     let world = World::not_started(FakeSupport::new());
     let early = world.chain.enqueue(normal("early", 10, 1)).await;
     assert_eq!(early.unwrap_err(), EnqueueError::NotStarted);
@@ -197,7 +197,7 @@ async fn a_chain_halted_before_its_start_never_runs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_ordered_between_a_config_block_and_its_coming_into_force() {
+async fn ordering_pauses_until_config_block_is_applied() {
     let world = World::start(FakeSupport::with_disk(1));
     let tickets = world
         .submit(vec![
@@ -223,7 +223,7 @@ async fn nothing_is_ordered_between_a_config_block_and_its_coming_into_force() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_racing_config_messages_the_later_are_computed_anew() {
+async fn concurrent_config_updates_are_revalidated() {
     let world = World::start(FakeSupport::new());
     let tickets = world
         .submit(vec![config("one", 1), config("bad-two", 1), config("three", 1)])
@@ -239,7 +239,7 @@ async fn of_racing_config_messages_the_later_are_computed_anew() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_config_of_another_type_ends_the_chain_behind_its_block() {
+async fn type_change_stops_chain_after_config_block() {
     let world = World::start(FakeSupport::new());
     let tickets = world
         .submit(vec![normal("a", 10, 1), config("raft", 1), config("late", 2)])
@@ -252,7 +252,7 @@ async fn a_config_of_another_type_ends_the_chain_behind_its_block() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_halt_during_a_config_change_still_orders_what_came_after_it() {
+async fn halt_during_config_change_orders_later_envelopes() {
     let world = World::start(FakeSupport::with_disk(0));
     let tickets = world.submit(vec![config("c", 1), normal("a", 10, 1)]).await;
     let mut halt = world.chain.halt();
@@ -263,7 +263,7 @@ async fn a_halt_during_a_config_change_still_orders_what_came_after_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_write_ends_the_chain_and_says_why() {
+async fn failed_write_stops_chain_with_reason() {
     let mut support = FakeSupport::with_disk(1);
     support.fail_at = Some(2);
     let world = World::start(support);
@@ -297,7 +297,7 @@ async fn a_failed_write_ends_the_chain_and_says_why() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_caller_that_waits_when_the_chain_fails_is_refused() {
+async fn waiting_caller_is_rejected_when_chain_fails() {
     let mut support = FakeSupport::with_disk(0);
     support.fail_at = Some(1);
     let world = World::start(support);
@@ -317,7 +317,7 @@ async fn a_caller_that_waits_when_the_chain_fails_is_refused() {
     assert_eq!(outcomes(in_mailbox).await, vec![Err(TicketError::Halted); 2]);
 }
 
-/// What both tasks must do when they panic.
+/// Asserts that a panic in `task` is reported.
 async fn assert_panic_is_reported(world: World, tickets: Tickets, task: &str, message: &str) {
     let failure = world.chain.ended().await.unwrap_err();
     let expected = format!("{task} task panicked: ");
@@ -332,7 +332,7 @@ async fn assert_panic_is_reported(world: World, tickets: Tickets, task: &str, me
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_of_the_writer_is_not_lost() {
+async fn writer_panic_is_reported() {
     let mut support = FakeSupport::new();
     support.panic_at = Some(1);
     let world = World::start(support);
@@ -341,7 +341,7 @@ async fn a_panic_of_the_writer_is_not_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_of_the_driver_is_not_lost() {
+async fn driver_panic_is_reported() {
     let world = World::start(FakeSupport::with_disk(0));
     let tickets = world
         .submit(vec![normal("panic", 10, 0), normal("a", 10, 1)])
@@ -350,7 +350,7 @@ async fn a_panic_of_the_driver_is_not_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_chain_still_orders_what_was_taken_in() {
+async fn dropped_chain_still_orders_accepted_envelopes() {
     let World { support, chain } = World::start(FakeSupport::new());
     let tickets = chain.enqueue_all(vec![normal("a", 10, 1)]).await.unwrap();
     drop(chain);
@@ -360,7 +360,7 @@ async fn a_dropped_chain_still_orders_what_was_taken_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn streams_in_parallel_keep_their_order_and_learn_their_blocks() {
+async fn concurrent_streams_keep_order_and_receive_block_numbers() {
     const STREAMS: usize = 8;
     const CALLS: usize = 40;
     const CALL_LEN: usize = 7;
@@ -401,7 +401,7 @@ async fn streams_in_parallel_keep_their_order_and_learn_their_blocks() {
 }
 
 #[tokio::test]
-async fn solo_takes_no_cluster_messages_and_no_foreign_metadata() {
+async fn solo_rejects_cluster_messages_and_foreign_metadata() {
     let world = World::not_started(FakeSupport::new());
     let message = ClusterMessage::Consensus {
         payload: Bytes::from_static(b"hello"),
@@ -417,7 +417,7 @@ async fn solo_takes_no_cluster_messages_and_no_foreign_metadata() {
 }
 
 #[test]
-fn the_table_knows_what_runs_here_and_names_what_it_does_not_know() {
+fn table_finds_available_types_and_reports_unknown_ones() {
     let table = consenters(None);
     assert!(table.consenter(SOLO).is_ok());
     let unknown = table.consenter("kafka").map(drop).unwrap_err();
@@ -426,7 +426,7 @@ fn the_table_knows_what_runs_here_and_names_what_it_does_not_know() {
 }
 
 #[test]
-fn solo_has_no_settings_and_becomes_no_other_type_by_itself() {
+fn solo_rejects_metadata_and_type_changes() {
     let value = |kind: &str, metadata: &'static [u8]| ConsensusType {
         kind: kind.to_owned(),
         metadata: Bytes::from_static(metadata),

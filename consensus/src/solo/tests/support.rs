@@ -1,4 +1,4 @@
-//! A support in memory whose disk does as the test says.
+//! An in-memory support with a simulated disk that tests control.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) struct FakeSupport {
 }
 
 struct State {
-    /// The blocks taken, without genesis.
+    /// The accepted blocks, excluding the genesis block.
     taken: Vec<Block>,
     tip: block::Hash,
     config_seq: ConfigSeq,
@@ -37,12 +37,12 @@ struct State {
 }
 
 impl FakeSupport {
-    /// With a disk that is always fast.
+    /// Creates a support whose disk never stalls.
     pub(super) fn new() -> Self {
         Self::with_disk(Semaphore::MAX_PERMITS)
     }
 
-    /// With a disk that makes `blocks` durable and then stalls until [`Self::release`].
+    /// Creates a support whose disk persists `blocks` blocks and then stalls until [`Self::release`].
     pub(super) fn with_disk(blocks: usize) -> Self {
         Self {
             channel: ChannelId::parse("solo").unwrap(),
@@ -138,7 +138,7 @@ impl Revalidate for Shared {
     }
 }
 
-/// Blocks are signed by the ledger's side.
+/// Never called: the ledger signs blocks.
 impl Keys for Shared {
     fn sign(&self, _message: &[u8]) -> Bytes {
         unreachable!("a solo chain does not ask for it")

@@ -12,7 +12,7 @@ use super::records::{Bounds, bounds_bytes, checkpoint_bytes, number_bytes, recor
 use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, TABLE};
 use crate::wal::{Checkpoint, EntryKind, LogEntry, LogWrite};
 
-/// What the engine stores for a channel.
+/// The engine's state for one channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Channel {
     pub(super) number: u64,

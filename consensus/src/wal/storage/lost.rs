@@ -1,9 +1,9 @@
-//! Logs that cannot be read. Each is a lost one, and no other is (ADR 017).
+//! Handles unreadable logs. Only logs that cannot be read are marked as lost (ADR 017).
 //!
-//! | damaged | lost |
+//! | corrupt data | lost logs |
 //! |---|---|
-//! | entries or checkpoint of a channel | its log. The records that can be read stay |
-//! | what the engine needs to open its files | the logs of all channels. The files stay, under another name |
+//! | entries or checkpoint of a channel | that channel's log; readable records are kept |
+//! | data that the engine needs to open its files | all logs; the files are kept under another name |
 
 use std::fs;
 use std::io;
@@ -17,21 +17,21 @@ use super::read::read_records;
 use super::{EngineLog, io_error};
 use crate::wal::{Identity, LogError, LogState, LogWrite, Wal as _};
 
-/// Behind the name of a folder with files that do not open; a number follows.
+/// Suffix for a directory whose files cannot be opened, followed by a number.
 const UNREADABLE: &str = ".unreadable-";
-/// Folders that may be kept so. Where there are as many, the disk needs an operator and not another log.
+/// Maximum number of such directories. At this limit, an operator must check the disk.
 const KEPT_MAX: u32 = 100;
 
 impl EngineLog {
-    /// Puts on record that the log of `channel` is lost, durably, and lets go of its entries: the engine cannot tidy up files
-    /// in which it still needs something that it cannot read. Answers what is left.
+    /// Durably marks the log of `channel` as lost and drops its entries, because the engine cannot purge files that
+    /// hold live but unreadable data. Returns the remaining state.
     pub(super) fn mark_lost(&self, channel: &ChannelId, why: &str) -> Result<LogState, LogError> {
         let mut state = self.state();
         let Some(damaged) = state.channels.remove(channel) else {
             return Ok(LogState::default());
         };
         let left = read_records(&self.engine, damaged).without_entries(why);
-        // Under another number, since nothing of the old one may come back.
+        // Use a new channel number so that no old data can reappear.
         let mut batch = Batch::new(&state.channels, state.next, LogBatch::default());
         let added = batch.add(channel, &LogWrite::of_records(&left));
         let (mut items, changes) = batch.finish();
@@ -48,8 +48,8 @@ impl EngineLog {
         Ok(left)
     }
 
-    /// Puts on record that the logs of all channels are lost, if this one has taken the place of files that do not open and
-    /// nothing was written to it yet: a crash may have come in between.
+    /// Marks the logs of all channels as lost if this log replaced unreadable files and is still empty. This also
+    /// covers a crash between the two steps.
     pub(super) fn record_loss_of_all(&self, damage: &str) -> Result<(), LogError> {
         if self.state().next > 1 || !kept_name(&self.folder, 1).exists() {
             return Ok(());
@@ -67,7 +67,7 @@ impl EngineLog {
     }
 }
 
-/// Renames the folder, whose files do not open, to a name that is free.
+/// Renames a directory of unreadable files to an unused name.
 pub(super) fn move_aside(folder: &Path, damage: &LogError) -> Result<(), LogError> {
     let free = (1..=KEPT_MAX)
         .map(|number| kept_name(folder, number))
@@ -88,7 +88,7 @@ fn kept_name(folder: &Path, number: u32) -> PathBuf {
     PathBuf::from(format!("{}{UNREADABLE}{number}", folder.display()))
 }
 
-/// The channels that have a folder beside the engine's: each log that was ever read has one.
+/// Lists the channels with a directory next to the engine's. Every log that was ever loaded has one.
 fn channels_with_log(wal_dir: &Path) -> io::Result<Vec<ChannelId>> {
     let mut channels = Vec::new();
     for entry in fs::read_dir(wal_dir)? {

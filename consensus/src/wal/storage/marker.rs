@@ -3,12 +3,12 @@
 //! ```text
 //! create `marker-<n>`, durably ──> name it in the log, durably ──> remove the others
 //! ```
-//! The log stores attributes of the marker file that no copy has: its creation time and the last change of its inode,
-//! or its inode number if the file system has no creation times. They survive restarts, remounts and renames. An old
-//! copy put over the folder brings back a marker that was removed, which is then another file. So a new marker is
-//! created at each start, and every minute while the log grows. After a crash there is the marker that the log names,
-//! and at most the one before. An older one means that a copy was put over a log with more files, whose newest files
-//! are still the original ones.
+//! The log stores attributes of the marker file that copying does not preserve: its creation time and inode change
+//! time, or its inode number if the file system has no creation times. These survive restarts, remounts and renames.
+//! Restoring an old copy over the directory recreates a removed marker as a different file, so a new marker is created
+//! at each start and every minute while the log grows. After a crash, the directory has the marker recorded in the log
+//! and at most its predecessor. An older marker means that a copy was restored over a log with more files, whose newest
+//! files are still the originals.
 //!
 //! Source: ADR 017.
 
@@ -30,7 +30,7 @@ use crate::wal::{Identity, LogError, LogWrite};
 
 /// Name of the record in the table.
 const MARKER: &[u8] = b"marker";
-/// How names of markers begin; a number follows.
+/// File name prefix of markers, followed by a number.
 const PREFIX: &str = "marker-";
 
 /// Attributes of a marker file.
@@ -102,7 +102,7 @@ impl Marker {
             match fs::remove_file(&path) {
                 // Network file systems may report this for files that were just removed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                // Where the file was damaged, something else may be in its place.
+                // After corruption, the path may be a directory.
                 Err(error) if error.kind() == io::ErrorKind::IsADirectory => fs::remove_dir_all(&path),
                 removed => removed,
             }
@@ -114,7 +114,7 @@ fn path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("{PREFIX}{number}"))
 }
 
-/// Of the markers in a folder.
+/// Returns the numbers of the markers in a directory.
 fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -126,7 +126,7 @@ fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// The marker that the log names; none if the log is from a program without markers.
+/// Returns the marker recorded in the log; `None` if the log was written by a version without markers.
 fn read_named(engine: &Engine, folder: &Path) -> Result<Option<Marker>, LogError> {
     let named = engine.get(TABLE, MARKER);
     let named = named.map(|bytes| read_marker(&bytes)).transpose();
@@ -155,7 +155,7 @@ fn name_new(
     let mut state = lock(state);
     if let Err(error) = state.commit(engine, folder, &mut batch) {
         if error.is_disk_full() {
-            let _ = fs::remove_file(path(folder, marker.number)); // nothing was written that names it
+            let _ = fs::remove_file(path(folder, marker.number)); // the log does not reference this marker
         }
         return Err(error);
     }

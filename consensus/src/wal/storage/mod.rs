@@ -6,40 +6,39 @@
 //! <SnapDir>/<channel>/     the newest checkpoints as files, for tools (`snap_dir`)
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `batch` | a row of [`LogWrite`]s as one engine batch |
+//! | `batch` | combines [`LogWrite`]s into one engine batch |
 //! | `error` | classifies failures of the engine and the file system |
-//! | `lost` | what becomes of logs that cannot be read |
+//! | `lost` | handles unreadable logs |
 //! | `marker` | whether the folder is the original or a copy |
-//! | `rewrite` | what a restart finds after a sync has failed |
-//! | `read` | what the engine has, read back and checked |
+//! | `rewrite` | recovery after a failed sync |
+//! | `read` | reads and validates the engine's contents |
 //! | `records` | the small records as bytes |
 //! | `snap_dir` | the files of the checkpoints |
 //!
 //! # In the engine
-//! The engine knows *groups*, each with a row of entries and some records by name. Group 1 is the table of channels:
-//! record `channel/<name>` has the channel's number, or 0 once it was removed; `next` has the next one to give away;
-//! `marker` names the file by which the folder is known.
-//! Channel `n` has two groups: `2n` has its entries (`eraftpb.Entry`) and its records; `2n + 1` has one entry, of index
-//! 1, whose data is the newest checkpoint. Entries lie on the disk only, records in memory as well, and a checkpoint has
-//! a whole block in it. Numbers are never given away twice, so nothing of a removed channel can come back.
-//! A channel that was removed from this node alone keeps its number, with what a member must not forget ([`retire`]):
-//! some records, a checkpoint, and the few entries behind it.
+//! The engine stores *groups*, each with a sequence of entries and named records. Group 1 is the channel table: record
+//! `channel/<name>` holds the channel's number, or 0 after removal; `next` holds the next unused number; `marker`
+//! identifies the directory's marker file. Channel `n` has two groups: `2n` holds its entries (`eraftpb.Entry`) and
+//! records; `2n + 1` holds one entry, at index 1, whose data is the latest checkpoint. A checkpoint contains a whole
+//! block, and entries are stored only on disk, whereas records are also kept in memory. Numbers are never reused, so
+//! data of a removed channel cannot reappear. A channel removed from this node only keeps its number and the state that
+//! a member must not forget ([`retire`]): some records, a checkpoint, and the few entries after it.
 //!
 //! # What is durable when
-//! A [`write`](Wal::write) is one batch with one checksum, synced before it returns: after a crash it is there as
-//! a whole or not at all, and a torn one at the end of the newest file is cut off at the next start. Bytes that were
-//! damaged later are found by checksums. In entries: the logs of their channels are lost, the others go on. In the
-//! structure of a file that is not the newest: all are, and [`EngineLog::open`] begins anew beside the damaged files. In the
-//! structure of the newest file the engine cannot tell damage from a torn end, and cuts there; a member that lost what its
-//! ledger holds notices that (`docs/adr/017-a-member-that-lost-its-log-only-follows.md`).
+//! A [`write`](Wal::write) is one checksummed batch, synced before it returns. It is atomic across crashes: a torn
+//! batch at the end of the newest file is truncated at the next start. Checksums detect later corruption. Corrupt
+//! entries lose only the logs of their channels. Structural corruption in an older file loses all logs, and
+//! [`EngineLog::open`] starts a new log next to the corrupt files. In the newest file, the engine cannot distinguish
+//! structural corruption from a torn tail and truncates there; a member detects this if its ledger contains the lost
+//! entries (`docs/adr/017-a-member-that-lost-its-log-only-follows.md`).
 //!
 //! # Sizes
-//! A file has 32 MiB. Every 10 s, if the files have more than 256 MiB together, old ones are let go: what is needed of
-//! them is written anew into other files, of which there are at least 32 MiB before they are tidied up in turn. Up to 12
-//! files that were let go are kept and written over, since a file that does not grow syncs faster. So the folder has up
-//! to 700 MB beside what the channels need: about twice `SnapshotIntervalSize` each. Nothing is compressed.
+//! Each file is 32 MiB. Every 10 s, old files are purged if the total exceeds 256 MiB. Their live data is rewritten to
+//! separate files, which are compacted in turn once they reach at least 32 MiB. Up to 12 purged files are recycled,
+//! since a file that does not grow syncs faster. The directory therefore uses up to 700 MB in addition to the channels'
+//! data, which is about twice `SnapshotIntervalSize` each. Nothing is compressed.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -74,7 +73,7 @@ const FOLDER: &str = ".raft-engine";
 const FILE_SIZE: ReadableSize = ReadableSize::mb(32);
 const PURGE_THRESHOLD: ReadableSize = ReadableSize::mb(256);
 const PURGE_INTERVAL: Duration = Duration::from_secs(10);
-/// Every so many of these intervals a log that has grown names a new marker.
+/// Number of purge intervals between marker renewals, while the log grows.
 const RENEWAL_INTERVALS: u64 = 6;
 const RECOVERY_THREADS: usize = 2;
 
@@ -83,15 +82,15 @@ const TABLE: u64 = 1;
 const NEXT: &[u8] = b"next";
 const CHANNEL: &[u8] = b"channel/";
 const BOUNDS: &[u8] = b"bounds";
-/// Index of the newest checkpoint; 0: none counts.
+/// Index of the latest checkpoint; 0 if there is no valid checkpoint.
 const CHECKPOINT: &[u8] = b"checkpoint";
 /// The only entry in the group of a checkpoint.
 const CHECKPOINT_INDEX: u64 = 1;
 
-/// On top of a batch, how much room a full disk must have again before it is written to.
+/// Free space required, in addition to the batch size, before retrying on a full disk.
 const ROOM_BYTES: usize = 4 << 20;
 
-/// Tells the engine what an entry is.
+/// Defines the entry type for the engine.
 struct Format;
 
 impl MessageExt for Format {
@@ -110,34 +109,33 @@ pub struct EngineLog {
     snaps: SnapDir,
     state: Arc<Mutex<State>>,
     needs_restart: Arc<OnceLock<String>>,
-    /// Ends the purging thread when it is dropped.
+    /// Stops the purge thread when dropped.
     purging: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
 }
 
-/// What is known of the engine's contents. Whoever writes holds it.
+/// In-memory index of the engine's contents. Writers hold its lock.
 #[derive(Default)]
 struct State {
     channels: BTreeMap<ChannelId, Channel>,
-    /// The next number to give away.
+    /// The next unused channel number.
     next: u64,
-    /// A batch whose memory is used again.
+    /// An empty batch whose allocation is reused.
     spare: LogBatch,
     /// The last write did not fit on the disk.
     is_disk_full: bool,
-    /// Why nothing may be written any more.
+    /// The fatal error that prevents further writes.
     broken: Option<LogError>,
     /// Batches written and synced since the log was opened.
     syncs: u64,
-    /// How many there were when the log named its newest marker.
+    /// Value of `syncs` when the marker was last renewed.
     renewed_at: u64,
 }
 
 impl EngineLog {
-    /// Opens the log in `wal_dir`, with checkpoint files in `snap_dir`; both are made if they are missing.
+    /// Opens the log in `wal_dir`, with checkpoint files in `snap_dir`. Creates both directories if needed.
     ///
     /// # Errors
-    /// Another process has it open, or the disk cannot be read or written. See [`BrokenLog`] for what then becomes of the
-    /// channels.
+    /// Fails if another process has the log open, or on an I/O error. See [`BrokenLog`] for the effect on channels.
     pub fn open(wal_dir: &Path, snap_dir: &Path) -> Result<Self, LogError> {
         let open = || Self::open_with(wal_dir, snap_dir, FILE_SIZE, PURGE_THRESHOLD);
         let (log, damage) = match open() {
@@ -145,15 +143,15 @@ impl EngineLog {
                 lost::move_aside(&wal_dir.join(FOLDER), &damage)?;
                 (open()?, damage.to_string())
             }
-            opened => (opened?, "the node ended while it began a new one".to_owned()),
+            opened => (opened?, "the node stopped while creating a new log".to_owned()),
         };
         log.record_loss_of_all(&damage)?;
         log.recognise(&log.folder)?;
         Ok(log)
     }
 
-    /// [`open`](Self::open) for a copy that was made to look at, of the log in `original`: what is found there is said of
-    /// the original.
+    /// Like [`open`](Self::open), for an inspection copy of the log in `original`. Copy detection applies to the
+    /// original.
     pub fn open_copy(wal_dir: &Path, snap_dir: &Path, original: &Path) -> Result<Self, LogError> {
         let log = Self::open_with(wal_dir, snap_dir, FILE_SIZE, PURGE_THRESHOLD)?;
         log.recognise(&original.join(FOLDER))?;
@@ -218,7 +216,7 @@ impl EngineLog {
         self.state().syncs
     }
 
-    /// Set once nothing can be written any more and the disk takes writes again, to what has happened.
+    /// Returns a cell that is set to the failure reason once the log has failed and the disk accepts writes again.
     pub fn needs_restart(&self) -> Arc<OnceLock<String>> {
         Arc::clone(&self.needs_restart)
     }
@@ -227,7 +225,7 @@ impl EngineLog {
         lock(&self.state)
     }
 
-    /// The files of checkpoints are a copy, so a failure is no more than worth a warning.
+    /// Writes checkpoint files. They duplicate the log, so a failure is only a warning.
     fn publish(&self, writes: &[(ChannelId, LogWrite)]) {
         for (channel, write) in writes {
             let checkpoint = write.checkpoint.as_ref().filter(|_| write.retires.is_none());
@@ -235,7 +233,7 @@ impl EngineLog {
                 continue;
             };
             if let Err(error) = self.snaps.publish(channel, checkpoint) {
-                tracing::warn!(%channel, index = checkpoint.index, %error, "no file was made of a checkpoint");
+                tracing::warn!(%channel, index = checkpoint.index, %error, "cannot write the checkpoint file");
             }
         }
     }
@@ -250,11 +248,11 @@ impl EngineLog {
             .or_else(|error| self.mark_lost(channel, &error.to_string()))
     }
 
-    /// Makes what is missing of the folders that tools look at.
+    /// Recreates missing directories and files that tools inspect.
     fn heal_folders(&self, channel: &ChannelId, newest: Option<&Checkpoint>) {
         let made = std::fs::create_dir_all(self.wal_dir.join(channel.as_str()));
         if let Err(error) = made.and(self.snaps.heal(channel, newest)) {
-            tracing::warn!(%channel, %error, "the folders of the channel cannot be made");
+            tracing::warn!(%channel, %error, "cannot create the channel's directories");
         }
     }
 }
@@ -332,7 +330,7 @@ impl Drop for EngineLog {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.purging.take() {
             drop(stop);
-            let _ = thread.join(); // its panics are caught within
+            let _ = thread.join(); // the thread catches its own panics
         }
     }
 }
@@ -364,8 +362,7 @@ impl State {
     }
 }
 
-/// Asks the disk, not the engine, whether it has room again: each write of the engine that does not fit leaves another
-/// file behind.
+/// Checks for free space with a probe file, because each engine write that fails on a full disk leaves an extra file.
 fn check_room(folder: &Path, bytes: usize) -> Result<(), LogError> {
     let path = folder.join("room.probe");
     let written = std::fs::File::create(&path).and_then(|mut file| {
@@ -379,8 +376,8 @@ fn check_room(folder: &Path, bytes: usize) -> Result<(), LogError> {
     written.and(removed).map_err(|error| io_error(folder, error))
 }
 
-/// The log of a node whose log could not be opened: every call gives the reason, so that raft channels are quarantined
-/// with it and everything else goes on.
+/// Replaces a log that could not be opened. Every call returns the error, so Raft channels are quarantined while the
+/// rest of the node keeps running.
 #[derive(Clone, Debug)]
 pub struct BrokenLog(pub LogError);
 
@@ -403,11 +400,12 @@ impl Wal for BrokenLog {
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    // The state changes only after a write has succeeded, so it is whole whatever panicked.
+    // The state changes only after a successful write, so it stays consistent after a panic.
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Purges old files, renews the marker, and looks whether a failed disk takes writes again, every [`PURGE_INTERVAL`].
+/// Purges old files, renews the marker, and checks whether a failed disk accepts writes again, every
+/// [`PURGE_INTERVAL`].
 struct Maintenance {
     engine: Arc<Engine>,
     state: Arc<Mutex<State>>,
@@ -444,31 +442,31 @@ impl Maintenance {
         }
     }
 
-    /// Has a log that has grown name a new marker.
+    /// Renews the marker if the log has grown.
     fn renew_marker(&self) {
         let is_due = |state: &State| state.broken.is_none() && state.renewed_at < state.syncs;
         if !is_due(&lock(&self.state)) {
             return;
         }
         if let Err(error) = marker::renew(&self.engine, &self.folder, &self.state) {
-            tracing::warn!(%error, "the marker of the raft log was not renewed"); // the one before stays good
+            tracing::warn!(%error, "cannot renew the marker file of the raft log"); // the previous marker stays valid
         }
     }
 
-    /// Lets go of files that nothing needs.
+    /// Purges obsolete files.
     fn purge(&self) {
         let Err(panicked) = catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files())) else {
-            return; // what it could not purge, it tries again
+            return; // failed purges are retried at the next interval
         };
         drop(panicked);
-        let error = LogError::failed(&self.folder, "the engine panicked while it tidied up");
+        let error = LogError::failed(&self.folder, "the engine panicked while purging old files");
         lock(&self.state).broken.get_or_insert(error);
     }
 
-    /// Only now would a restart help: before, it would end here again.
+    /// Requests a restart once the disk accepts writes. An earlier restart would fail again.
     fn prepare_restart(&self, error: &LogError) {
         if rewrite::newest_files(&self.folder).is_ok() {
-            tracing::error!(%error, "the raft log failed, and its disk takes writes again: restart this node");
+            tracing::error!(%error, "the raft log failed, and its disk accepts writes again: restart this node");
             self.needs_restart.get_or_init(|| error.to_string());
         }
     }

@@ -1,4 +1,4 @@
-//! What the engine has, read back and checked.
+//! Reads and validates the engine's contents.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub(super) enum ReadError {
     Record { name: String, source: InvalidRecord },
     #[error("checkpoint at {index}: {source}")]
     Checkpoint { index: u64, source: raft_engine::Error },
-    #[error("checkpoint at {0}: it is not there")]
+    #[error("checkpoint at {0} is missing")]
     MissingCheckpoint(u64),
     #[error("entries {first} to {last}: {source}")]
     Entries {
@@ -100,18 +100,19 @@ pub(super) fn read_channel(engine: &Engine, channel: Channel) -> Result<LogState
     Ok(state)
 }
 
-/// The records of one channel that can be read. The engine has them in memory, so this does where the disk is damaged.
+/// Returns the readable records of a channel. The engine keeps them in memory, so this works even if the files are
+/// corrupt.
 pub(super) fn read_records(engine: &Engine, channel: Channel) -> LogState {
     let mut state = LogState::default();
     for name in NAMES {
         if let Some(record) = engine.get(channel.log(), name.as_bytes()) {
-            let _ = read_record(name, &record.into(), &mut state); // leaves out what it cannot read
+            let _ = read_record(name, &record.into(), &mut state); // skip unreadable records
         }
     }
     state
 }
 
-/// As whom this node has taken part in a channel; none if that cannot be read.
+/// Returns this node's identity in a channel, or `None` if it cannot be read.
 pub(super) fn read_identity(engine: &Engine, channel: Channel) -> Option<Identity> {
     read_records(engine, channel).identity
 }

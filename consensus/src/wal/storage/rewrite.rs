@@ -18,7 +18,7 @@ pub(super) fn newest_files(folder: &Path) -> io::Result<()> {
             let copy = folder.join("newest.unfinished");
             let copied = copy_durably(&file, &copy).and_then(|()| fs::rename(&copy, &file));
             if copied.is_err() {
-                let _ = fs::remove_file(&copy); // its room may be all there is
+                let _ = fs::remove_file(&copy); // free the space, since the disk may be full
                 return copied;
             }
         }
@@ -37,7 +37,7 @@ fn newest(folder: &Path, kind: &str) -> io::Result<Option<PathBuf>> {
     Ok(newest)
 }
 
-/// Not by `fs::copy`, which may share blocks between both files.
+/// Avoids `fs::copy`, which may share disk blocks between the two files.
 fn copy_durably(from: &Path, to: &Path) -> io::Result<()> {
     let bytes = fs::read(from)?;
     let mut file = File::create(to)?;

@@ -1,9 +1,9 @@
 //! `SnapDir`: the newest checkpoints of each channel as files, where operators and tools look for them.
 //!
-//! `<SnapDir>/<channel>/<term>-<index>.snap`, both numbers as 16 hexadecimal digits, and nothing else in either folder
-//! (`docs/spec/dropin.md` §6). A file holds one whole checkpoint in the form of [`records`](super::records). The log
-//! holds the newest one as well, made durable with the entries it stands for, and is what a start reads: so the files
-//! are not synced, and one that is missing or damaged is made anew.
+//! Files are named `<SnapDir>/<channel>/<term>-<index>.snap`, with both numbers as 16 hexadecimal digits, and neither
+//! directory contains anything else (`docs/spec/dropin.md` §6). Each file holds one checkpoint in the
+//! [`records`](super::records) format. Startup reads the latest checkpoint from the log, which stores it durably, so
+//! these files are not synced and are recreated if missing or corrupt.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_four_stay_and_nothing_else_is_in_the_folders() {
+    fn only_newest_four_checkpoint_files_are_kept() {
         let world = World::new();
         for (count, index) in (5..=8).enumerate() {
             world.publish(2, index);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_removed_or_damaged_by_hand_is_made_anew() {
+    fn missing_or_corrupt_files_are_recreated() {
         let world = World::new();
         let newest = checkpoint(2, 9);
         let path = world.root.path().join("snap/ch1").join(file_name(&newest));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_others_are_left_alone() {
+    fn unrelated_files_are_left_alone() {
         let world = World::new();
         world.publish(1, 1);
         let folder = world.root.path().join("snap/ch1");

@@ -1,4 +1,4 @@
-//! What the engine's log keeps, through restarts, crashes and purges.
+//! Tests that the log preserves its data across restarts, crashes and purges.
 
 use std::path::PathBuf;
 
@@ -67,7 +67,7 @@ impl World {
         entries.iter().map(|entry| entry.index).collect()
     }
 
-    /// The engine's files that entries come into, the oldest first.
+    /// Returns the engine's append files, oldest first.
     fn files(&self) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(self.folder()).unwrap();
         let paths = entries.map(|entry| entry.unwrap().path());
@@ -119,7 +119,7 @@ fn reset(index: u64) -> LogWrite {
 }
 
 #[test]
-fn everything_is_there_after_a_restart() {
+fn all_state_survives_restart() {
     let mut world = World::new();
     assert_eq!(world.load("ch1"), LogState::default());
     let conf_change = LogEntry {
@@ -156,7 +156,7 @@ fn everything_is_there_after_a_restart() {
 }
 
 #[test]
-fn entries_are_written_over_compacted_and_reset() {
+fn entries_are_overwritten_compacted_and_reset() {
     let mut world = World::new();
     world.write("ch1", entries(1..=10, 1));
     world.write("ch1", entries(5..=6, 2));
@@ -216,7 +216,7 @@ fn entries_are_written_over_compacted_and_reset() {
 }
 
 #[test]
-fn a_gap_is_refused_and_harms_nobody() {
+fn write_with_gap_is_rejected_without_side_effects() {
     let world = World::new();
     world.write("ch1", entries(1..=3, 1));
     let before = LogWrite {
@@ -270,7 +270,7 @@ fn a_removed_channel_starts_fresh_and_leaves_nothing() {
 }
 
 #[test]
-fn a_second_owner_of_the_folder_is_told_so() {
+fn second_open_reports_directory_in_use() {
     let world = World::new();
     let error = world.try_open().unwrap_err();
     assert!(
@@ -292,7 +292,7 @@ fn tear(world: &mut World, keep: u64) {
 }
 
 #[test]
-fn a_tail_torn_at_any_place_recovers_to_whole_writes() {
+fn tail_torn_at_any_offset_recovers_complete_writes() {
     let mut lengths = Vec::new();
     let write = |world: &World, index: u64| {
         let both = [
@@ -306,7 +306,7 @@ fn a_tail_torn_at_any_place_recovers_to_whole_writes() {
         let path = world.files().pop().unwrap();
         for index in 1..=4 {
             write(&world, index);
-            world.open().unwrap(); // cuts what was allocated in advance
+            world.open().unwrap(); // truncates preallocated space
             lengths.push(std::fs::metadata(&path).unwrap().len());
         }
     }
@@ -325,7 +325,7 @@ fn a_tail_torn_at_any_place_recovers_to_whole_writes() {
     }
 }
 
-/// Changes a byte in the middle of the first row of ten equal ones with the value `wanted` in a file.
+/// Corrupts the middle of the first run of ten `wanted` bytes in a file.
 fn damage(path: &std::path::Path, wanted: u8) {
     let mut bytes = std::fs::read(path).unwrap();
     let found = bytes
@@ -335,7 +335,7 @@ fn damage(path: &std::path::Path, wanted: u8) {
     std::fs::write(path, bytes).unwrap();
 }
 
-/// What member 3 puts on record.
+/// Returns the records that member 3 persists.
 fn promises() -> LogWrite {
     LogWrite {
         identity: Some(Identity::new(ConsenterId(3))),
@@ -366,7 +366,7 @@ fn with_damaged(checkpoint_too: bool) -> World {
 }
 
 #[test]
-fn a_damaged_entry_or_checkpoint_loses_the_log_of_its_channel_and_no_other() {
+fn corrupt_entry_or_checkpoint_loses_only_its_channel() {
     for (checkpoint_too, what) in [
         (false, "entries 1 to 3: Corruption"),
         (true, "checkpoint at 7: Corruption"),
@@ -386,7 +386,7 @@ fn a_damaged_entry_or_checkpoint_loses_the_log_of_its_channel_and_no_other() {
             assert_eq!(world.indexes("ch2"), [1, 2, 3]);
             world.open().unwrap();
         }
-        // As after it was removed from the consenters and added again.
+        // Simulate removing the node from the consenters and adding it again.
         let anew = LogWrite {
             resets: true,
             ..entries(1..=2, 5)
@@ -421,7 +421,7 @@ fn a_channel_is_removed_without_reading_its_damaged_log() {
 }
 
 #[test]
-fn a_log_that_was_given_up_keeps_no_files_from_being_tidied_up() {
+fn lost_log_does_not_block_purging() {
     let world = with_damaged(false);
     for index in 4..=2000 {
         let write = LogWrite {
@@ -437,7 +437,7 @@ fn a_log_that_was_given_up_keeps_no_files_from_being_tidied_up() {
 }
 
 #[test]
-fn files_that_do_not_open_are_kept_aside_and_the_logs_of_all_channels_are_lost() {
+fn unreadable_files_are_moved_aside_and_all_logs_lost() {
     let mut world = World::new();
     for index in 1..=300 {
         world.write("ch1", entries(index..=index, 1));
@@ -469,7 +469,7 @@ fn files_that_do_not_open_are_kept_aside_and_the_logs_of_all_channels_are_lost()
 }
 
 #[test]
-fn a_crash_before_the_loss_of_all_logs_is_on_record_does_not_hide_it() {
+fn total_loss_is_detected_after_crash_before_recording() {
     let mut world = World::new();
     world.write("ch1", promises());
     world.load("ch1");
@@ -484,7 +484,7 @@ fn a_crash_before_the_loss_of_all_logs_is_on_record_does_not_hide_it() {
 }
 
 #[test]
-fn a_log_that_an_operator_can_make_readable_is_not_given_up() {
+fn recoverable_open_error_does_not_discard_log() {
     let world = World::new();
     let error = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
     assert!(matches!(
@@ -497,7 +497,7 @@ fn a_log_that_an_operator_can_make_readable_is_not_given_up() {
 }
 
 #[test]
-fn a_broken_log_says_why_at_every_call() {
+fn broken_log_returns_its_error_from_every_call() {
     let error = LogError::failed("wal", "permission denied");
     let broken = BrokenLog(error);
     let load = broken.load(&channel("ch1")).map(drop);
@@ -507,7 +507,7 @@ fn a_broken_log_says_why_at_every_call() {
 }
 
 #[test]
-fn purging_keeps_what_is_needed_and_nothing_that_was_dropped() {
+fn purge_keeps_live_data_and_drops_the_rest() {
     let mut world = World::new();
     world.write("quiet", entries(1..=3, 1));
     world.write("quiet", reset(9));
@@ -566,7 +566,7 @@ fn ten_thousand_entries_of_a_kilobyte_are_loaded() {
 }
 
 #[test]
-fn a_retry_after_a_full_disk_asks_for_room_first() {
+fn retry_after_full_disk_checks_free_space_first() {
     let world = World::new();
     world.log().state().is_disk_full = true;
     world.write("ch1", entries(1..=1, 1));
@@ -575,7 +575,7 @@ fn a_retry_after_a_full_disk_asks_for_room_first() {
 }
 
 #[test]
-fn nothing_is_written_after_the_engine_broke() {
+fn writes_are_rejected_after_engine_failure() {
     let world = World::new();
     world.write("ch1", entries(1..=1, 1));
     let broken = guarded::<()>(&world.folder(), || panic!("sync failed")).unwrap_err();
@@ -590,7 +590,7 @@ fn nothing_is_written_after_the_engine_broke() {
 }
 
 #[test]
-fn a_sync_that_fails_is_told_by_what_the_disk_says() {
+fn failed_sync_reports_the_os_error() {
     let world = World::new();
     let sync = || Err::<(), _>(std::io::Error::from_raw_os_error(5));
     let broken = guarded(&world.folder(), || {
@@ -603,14 +603,14 @@ fn a_sync_that_fails_is_told_by_what_the_disk_says() {
 }
 
 #[test]
-fn after_the_engine_broke_a_needs_restart_once_the_disk_takes_writes_again() {
+fn failed_engine_requests_restart_once_disk_recovers() {
     let mut world = World::new();
     (1..=40).for_each(|index| world.write("ch1", entries(index..=index, 1)));
     let maintenance = world.maintenance();
     maintenance.run_once();
     assert_eq!(maintenance.needs_restart.get(), None);
     world.log().state().broken = Some(LogError::failed(world.folder(), "sync failed"));
-    // The place of the copy is taken: nothing can be written there.
+    // A directory at the temporary path makes the copy fail.
     let copy = world.folder().join("newest.unfinished");
     std::fs::create_dir(&copy).unwrap();
     maintenance.run_once();

@@ -1,7 +1,7 @@
-//! Transcripts of `../testdata/`, one test a file. `properties.rs` has the random runs.
+//! Runs the transcripts in `../testdata/`, one test per file. Randomized tests are in `properties.rs`.
 //!
-//! A transcript is a list of steps, separated by blank lines: a command, `----`, the actions it leads to, one a
-//! line, then `closed` if the core takes no submission after it. Lines with `#` are comments.
+//! A transcript is a list of steps separated by blank lines. Each step has a command, `----`, the resulting actions
+//! (one per line), and `closed` if the core then stops accepting submissions. Lines with `#` are comments.
 //!
 //! | command | event |
 //! |---|---|
@@ -14,8 +14,8 @@
 //! | `failed NUMBER` | `WriteFailed` |
 //! | `halt` | `Halt` |
 //!
-//! The core starts at height 5, sequence 1, three envelopes and 100 bytes a batch, 2 s of timeout. Revalidation
-//! refuses names that begin with `bad` and makes config `c` into `c@SEQ`.
+//! The core starts at height 5 and sequence 1, with batches of three envelopes or 100 bytes and a 2 s timeout.
+//! Revalidation rejects names that begin with `bad` and turns config `c` into `c@SEQ`.
 
 use blockcutter::BatchLimits;
 
@@ -63,7 +63,7 @@ fn batch_config(count: u32, preferred: u32, timeout_s: u64) -> BatchConfig {
     }
 }
 
-/// A core and what the transcript does not say each time.
+/// A core and the state that is implicit in a transcript.
 struct Transcript {
     core: SoloCore,
     rules: Rules,
@@ -153,7 +153,7 @@ impl Transcript {
     }
 }
 
-/// The number behind `key=` among `words`.
+/// Parses the number after `key=` in `words`.
 fn number(words: &[&str], key: &str, default: u64) -> u64 {
     let value = |word: &&str| Some(word.strip_prefix(key)?.strip_prefix('=')?.parse().unwrap());
     words.iter().find_map(value).unwrap_or(default)
@@ -186,12 +186,12 @@ fn told(outcome: &Outcome) -> String {
 }
 
 #[test]
-fn the_timer_follows_what_is_pending_and_nothing_else() {
+fn timer_runs_only_while_envelopes_are_pending() {
     Transcript::run(include_str!("../../testdata/timer.txt"));
 }
 
 #[test]
-fn an_idle_chain_that_is_told_so_cuts_at_once_and_gathers_while_a_block_is_in_flight() {
+fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
     let mut transcript = Transcript::new();
     transcript.core.batch.cut_when_idle = true;
     assert_eq!(transcript.answer("submit a"), "write 5 a");
@@ -210,7 +210,7 @@ fn a_config_message_is_alone_and_pauses_intake_until_it_is_applied() {
 }
 
 #[test]
-fn another_consensus_type_ends_the_chain_behind_its_config_block() {
+fn type_change_stops_chain_after_config_block() {
     Transcript::run(include_str!("../../testdata/other_type.txt"));
 }
 
@@ -220,12 +220,12 @@ fn stale_config_seq_is_revalidated() {
 }
 
 #[test]
-fn a_halt_orders_what_is_pending_and_waits_for_it() {
+fn halt_orders_and_awaits_pending_envelopes() {
     Transcript::run(include_str!("../../testdata/halt.txt"));
 }
 
 #[test]
-fn a_failed_write_leaves_what_was_handed_out_unknown() {
+fn failed_write_makes_in_flight_outcomes_unknown() {
     Transcript::run(include_str!("../../testdata/write_failure.txt"));
 }
 
@@ -252,7 +252,7 @@ fn intake_pauses_while_too_many_bytes_are_in_flight() {
 
 #[test]
 #[should_panic(expected = "reports out of order")]
-fn a_report_out_of_order_is_a_bug() {
+fn out_of_order_report_panics() {
     let mut transcript = Transcript::new();
     let _ = transcript.answer("submit a bytes=101");
     let _ = transcript.answer("written 6");

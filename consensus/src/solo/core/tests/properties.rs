@@ -1,4 +1,4 @@
-//! Random runs of a core against a plain model of what must hold.
+//! Randomized tests of the core against a simple reference model.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// What the world does next. What is not possible at that moment is skipped.
+/// The next input to the core. Moves that are impossible in the current state are skipped.
 #[derive(Clone, Debug)]
 enum Move {
     Submit { bytes: usize, lag: u64, bad: bool },
@@ -35,7 +35,7 @@ struct Cut {
     is_config: bool,
 }
 
-/// The world around a core, and what must come out of it.
+/// A core with its simulated environment and expected output.
 struct Model {
     core: SoloCore,
     rules: Rules,
@@ -44,7 +44,7 @@ struct Model {
     /// Entries in the order they must be written, with their tickets.
     expected: Vec<(u64, String)>,
     written: usize,
-    /// The block of each ticket, as the blocks say.
+    /// The block that actually contains each ticket's envelope.
     block_of: BTreeMap<u64, u64>,
     told: BTreeMap<u64, Outcome>,
     resolved_through: u64,
@@ -108,7 +108,7 @@ impl Model {
         });
     }
 
-    /// Reports the oldest block; `batch` is what its config says, if it is one.
+    /// Reports the oldest block as written. For a config block, `batch` holds the new batch settings.
     fn report(&mut self, batch: BatchConfig) {
         let Some(Cut { number, is_config }) = self.unreported.pop_front() else {
             return;
@@ -158,7 +158,7 @@ impl Model {
             }
             Action::Errored(error) => panic!("{error}"),
             Action::Finish => self.finished = true,
-            Action::HandOver => panic!("no config here has another type"),
+            Action::HandOver => panic!("this model never changes the consensus type"),
         }
     }
 

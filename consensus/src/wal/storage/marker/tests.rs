@@ -11,7 +11,7 @@ struct World {
 }
 
 impl World {
-    /// Two channels in which this node takes part, and one whose log is lost.
+    /// Creates two channels in which this node votes, and one whose log is lost.
     fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         let world = Self { root };
@@ -42,7 +42,7 @@ impl World {
         EngineLog::open(&self.path(folder), &self.path("snap")).unwrap()
     }
 
-    /// Why this node does not take part in each channel, by the log of a folder.
+    /// Returns the loss reason of each channel in the log in `folder`.
     fn losses(&self, folder: &str) -> [Option<String>; 3] {
         let log = self.open(folder);
         ["ch1", "ch2", "lost"].map(|name| log.load(&channel(name)).unwrap().identity.unwrap().lost)
@@ -59,7 +59,7 @@ impl World {
         assert_eq!(lost.as_deref(), Some("deleted"));
     }
 
-    /// Copies all files, over those that are there.
+    /// Copies all files, overwriting existing ones.
     fn copy(&self, from: &str, to: &str) {
         let (from, to) = (self.path(from).join(FOLDER), self.path(to).join(FOLDER));
         fs::create_dir_all(&to).unwrap();
@@ -75,7 +75,7 @@ impl World {
         numbers
     }
 
-    /// File systems count time in steps of some milliseconds. Returns in the next one.
+    /// Waits for the file system clock to advance. Its resolution is a few milliseconds.
     fn wait_for_clock(&self) {
         let now = || {
             let path = self.path("clock");
@@ -88,7 +88,7 @@ impl World {
     }
 }
 
-/// As it is on record in released logs.
+/// The prefix stored by released versions.
 const COPIED_BEGIN: &str = "the raft log is a copy";
 
 fn channel(name: &str) -> ChannelId {
@@ -106,7 +106,7 @@ fn term(term: u64) -> LogWrite {
 }
 
 #[test]
-fn restarts_and_moves_leave_the_original_what_it_is() {
+fn original_stays_valid_after_restarts_and_moves() {
     let world = World::new();
     world.assert_original("node");
     fs::rename(world.path("node"), world.path("moved")).unwrap();
@@ -115,7 +115,7 @@ fn restarts_and_moves_leave_the_original_what_it_is() {
 }
 
 #[test]
-fn a_copy_is_lost_for_good_and_the_original_is_not() {
+fn copy_is_permanently_lost_and_original_is_not() {
     let world = World::new();
     world.copy("node", "copy");
     world.assert_copied("copy");
@@ -127,7 +127,7 @@ fn a_copy_is_lost_for_good_and_the_original_is_not() {
 }
 
 #[test]
-fn an_old_copy_put_over_the_folder_in_place_is_recognised() {
+fn old_copy_restored_in_place_is_detected() {
     let world = World::new();
     world.copy("node", "backup");
     let log = world.open("node");
@@ -139,7 +139,7 @@ fn an_old_copy_put_over_the_folder_in_place_is_recognised() {
 }
 
 #[test]
-fn a_copy_of_a_running_node_is_recognised_in_place_once_the_marker_was_renewed() {
+fn live_copy_restored_in_place_is_detected_after_renewal() {
     let world = World::new();
     let log = world.open("node");
     world.wait_for_clock();
@@ -153,15 +153,15 @@ fn a_copy_of_a_running_node_is_recognised_in_place_once_the_marker_was_renewed()
 }
 
 #[test]
-fn a_crash_at_any_moment_of_a_renewal_leaves_the_marker_that_the_log_names() {
+fn crash_during_renewal_keeps_recorded_marker() {
     let world = World::new();
     let folder = world.path("node").join(FOLDER);
     let [named] = world.markers()[..] else {
         panic!("{:?}", world.markers());
     };
-    // Created, and not named.
+    // The marker was created but not recorded in the log.
     assert_eq!(Marker::create(&folder).unwrap().number, named + 1);
-    // The removal of the one before was not durable.
+    // The removal of the previous marker was not durable.
     fs::hard_link(path(&folder, named), world.path("before")).unwrap();
     world.assert_original("node");
     assert_eq!(world.markers(), [named + 1]);
@@ -170,9 +170,9 @@ fn a_crash_at_any_moment_of_a_renewal_leaves_the_marker_that_the_log_names() {
     assert_eq!(world.markers(), [named + 2]);
 }
 
-/// The newest files of the log are those of the original then, and name its marker.
+/// The newest log files are then still the originals, and reference the original marker.
 #[test]
-fn an_old_copy_put_over_a_log_of_more_files_is_recognised() {
+fn old_copy_restored_over_longer_log_is_detected() {
     let world = World::new();
     let folder = world.path("node").join(FOLDER);
     let [old] = world.markers()[..] else {
@@ -201,7 +201,7 @@ fn files_that_only_look_like_markers_are_left_alone() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_marker_is_known_by_either_of_its_times_and_else_by_its_inode_number() {
+fn marker_matches_by_either_timestamp_or_inode() {
     let marker = |[inode, created, changed]: [u64; 3]| Marker {
         number: 1,
         inode,
@@ -237,9 +237,9 @@ fn a_marker_is_known_by_either_of_its_times_and_else_by_its_inode_number() {
     }
 }
 
-/// Programs that know no markers leave the record as it is.
+/// Versions without marker support leave the record unchanged.
 #[test]
-fn a_log_without_a_marker_is_adopted_and_an_older_program_may_go_on_with_it() {
+fn log_without_marker_is_adopted_and_stays_backward_compatible() {
     let world = World::new();
     let older = |folder: &str| {
         let snap = world.path("snap");
@@ -264,7 +264,7 @@ fn a_log_without_a_marker_is_adopted_and_an_older_program_may_go_on_with_it() {
 }
 
 #[test]
-fn who_vouches_for_a_copy_makes_it_the_original() {
+fn accepted_copy_becomes_the_original() {
     let world = World::new();
     world.copy("node", "copy");
     let log = world.open("copy");
@@ -274,9 +274,9 @@ fn who_vouches_for_a_copy_makes_it_the_original() {
     world.assert_original("copy");
 }
 
-/// What is looked at in a copy of the files is whether the files themselves are a copy.
+/// An inspection copy is used to check whether the source directory is itself a copy.
 #[test]
-fn a_copy_made_to_look_at_speaks_of_the_original() {
+fn inspection_copy_reports_status_of_original() {
     let world = World::new();
     let look = |original: &str, copy: &str| {
         world.copy(original, copy);
@@ -289,7 +289,7 @@ fn a_copy_made_to_look_at_speaks_of_the_original() {
 }
 
 #[test]
-fn a_log_opens_although_something_else_is_in_the_place_of_its_marker() {
+fn log_opens_when_marker_path_is_not_a_file() {
     let world = World::new();
     let folder = world.path("node").join(FOLDER);
     for number in numbers(&folder).unwrap() {

@@ -6,7 +6,7 @@ use protos::block::Hash;
 /// The only format so far.
 const VERSION: u8 = 1;
 
-/// The record is damaged, or of a later version.
+/// The record is corrupt or has a newer version.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("these {len} bytes are not a record of version {VERSION}")]
 pub struct InvalidRecord {

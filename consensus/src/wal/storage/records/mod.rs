@@ -36,18 +36,18 @@ const MEMBERS: &str = "members";
 const RETIRED: &str = "retired";
 const SAVED: &str = "unordered";
 const TAKEN_PART: &str = "taken-part";
-/// All that a channel may have.
+/// Names of all records that a channel may have.
 pub const NAMES: [&str; 6] = [IDENTITY, HARD_STATE, MEMBERS, RETIRED, SAVED, TAKEN_PART];
 
-/// What says that an identity's log is lost stands behind this.
+/// Tag that precedes the loss reason in an identity record.
 const LOST: u8 = 1;
 const NOT_LOST: u8 = 0;
 
-/// What says whether there was a block 1.
+/// Tags that indicate whether block 1 existed.
 const WITHOUT: u8 = 0;
 const WITH: u8 = 1;
 
-/// By the bytes that stand for them.
+/// Envelope states, indexed by their encoded byte.
 const STATES: [EnvelopeState; 3] = [
     EnvelopeState::Pending,
     EnvelopeState::Ordered,
@@ -58,7 +58,7 @@ const STATES: [EnvelopeState; 3] = [
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Bounds {
     pub(super) first: u64,
-    /// One behind the newest; equal to `first` without entries.
+    /// One past the newest index; equal to `first` if there are no entries.
     pub(super) next: u64,
 }
 
@@ -68,7 +68,7 @@ impl Bounds {
     }
 }
 
-/// The records that a write puts in place of those there, by name.
+/// Returns the names and encodings of the records that a write replaces.
 pub fn records_of(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
     let is_back = write.resets || write.returns;
     let retired = write.retires.as_deref();
@@ -89,7 +89,7 @@ pub fn records_of(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
         .collect()
 }
 
-/// Puts what the record of that name says into `state`. Other names say nothing.
+/// Decodes the named record into `state`. Unknown names are ignored.
 pub fn read_record(name: &str, record: &Bytes, state: &mut LogState) -> Result<(), InvalidRecord> {
     match name {
         IDENTITY => state.identity = Some(read_identity(record)?),
@@ -321,7 +321,7 @@ fn read_taken_part(bytes: &[u8]) -> Result<TakenPart, InvalidRecord> {
     })
 }
 
-/// A checkpoint as it is kept.
+/// Encodes a checkpoint for storage.
 pub fn checkpoint_bytes(checkpoint: &Checkpoint) -> Bytes {
     let Checkpoint {
         index,

@@ -53,7 +53,7 @@ fn the_bytes_of_each_record_are_pinned() {
 }
 
 #[test]
-fn an_identity_carries_the_reason_of_its_loss() {
+fn identity_record_includes_loss_reason() {
     for (lost, tail) in [(None, &b"\0"[..]), (Some("log deleted"), b"\x01log deleted")] {
         let identity = Identity {
             id: ConsenterId(3),
@@ -69,7 +69,7 @@ fn an_identity_carries_the_reason_of_its_loss() {
 }
 
 #[test]
-fn a_retired_log_says_of_which_chain_it_is() {
+fn retired_record_identifies_its_chain() {
     let retired = |first| RetiredLogOrigin {
         genesis: [7; 32],
         first,
@@ -87,7 +87,7 @@ fn a_retired_log_says_of_which_chain_it_is() {
 }
 
 #[test]
-fn envelopes_that_a_run_has_left_come_back_with_their_numbers() {
+fn saved_envelopes_round_trip_with_their_numbers() {
     let left = |name: &'static str, number, state| SavedEnvelope {
         envelope: crate::testing::normal(name, 20, 3).envelope,
         kind: SubmissionKind::Normal,
@@ -143,7 +143,7 @@ fn a_checkpoint_ends_with_its_block() {
 }
 
 #[test]
-fn what_is_no_record_is_refused() {
+fn invalid_records_are_rejected() {
     assert!(read_number(b"").is_err());
     assert!(read_number(&[2, 0, 0, 0, 0, 0, 0, 0, 0]).is_err());
     assert!(read_bounds(&number_bytes(1)).is_err());
