@@ -91,7 +91,7 @@ async fn stopped_node_is_reported_with_quorum_impact() {
         "{consenter}"
     );
     let node = finding(&shown, &format!("PROBLEM  node {gone}: "));
-    assert!(node.contains("orderer doctor, run there"), "{node}");
+    assert!(node.contains("orderer doctor on that machine"), "{node}");
     let quorum = finding(&shown, "channel fixture: 2 of 3 consenters can be reached");
     assert!(
         quorum.contains("next: if one more fails, the channel stops"),
@@ -116,7 +116,7 @@ async fn tls_mismatch_is_reported_with_both_certificates() {
     let cluster = with_another_pair().await;
     let shown = until(3, || ordain_doctor(&cluster));
     let place = format!(
-        "PROBLEM  consenter {} of fixture: it shows another key than the config has for it",
+        "PROBLEM  consenter {} of fixture: the node presents a different key than the config has for it",
         address(&cluster, 2)
     );
     let wrong = finding(&shown, &place);
@@ -385,7 +385,7 @@ async fn startup_failure_is_reported_with_cause_and_advice() {
         "PROBLEM  settings: TLS of the general listener: certificate ",
     );
     assert!(
-        pair.contains("next: put certificate and key of one pair there"),
+        pair.contains("next: install a matching certificate and key"),
         "{pair}"
     );
     let port = finding(&shown, &format!("PROBLEM  admin listener {admin}: process "));

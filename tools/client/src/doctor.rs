@@ -8,11 +8,11 @@ pub use crate::diagnostics::{Severity, dial};
 /// A [`diagnostics::Finding`] without its code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Its severity.
+    /// Severity of the finding.
     pub severity: Severity,
     /// The node, channel, file or setting.
     pub place: String,
-    /// What was found.
+    /// Description of the finding.
     pub what: String,
     /// Advice.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -85,7 +85,7 @@ impl Diagnosis {
         self.painted(|_, word| word.to_owned())
     }
 
-    /// The same for terminals: `paint` colours the first word of each finding.
+    /// Like [`text`](Self::text), for terminals: `paint` colours the first word of each finding.
     pub fn painted(&self, paint: impl Fn(Severity, &str) -> String) -> String {
         // The text does not show codes.
         let findings = self.findings.iter().map(|finding| diagnostics::Finding {
@@ -120,7 +120,7 @@ pub mod channel {
         findings_beyond(config, tls, now, &[]).await
     }
 
-    /// The same without expiry warnings for the certificates in `told`.
+    /// Like [`findings`], without expiry warnings for the certificates in `told`.
     pub async fn findings_beyond(
         config: &Bundle,
         tls: &ClientTls,

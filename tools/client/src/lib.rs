@@ -1,42 +1,43 @@
 //! The client's side of a channel: sending, following, verifying; identities, genesis blocks, configs.
 //!
 //! ```text
-//! crypto ──> genesis ──> participation::join          a channel comes to life
+//! crypto ──> genesis ──> participation::join          a channel is created
 //! connection_file ──> connection ──> broadcast        envelopes in
 //!        └──> envelope (signs) ──┴──> deliver         blocks out
 //! ```
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`crypto`] | identities: organisations with authorities, nodes, users, as folders of files |
+//! | [`crypto`] | identities: organisations with CAs, nodes and users, as folders of files |
 //! | [`msp_folder`] | an MSP folder as channel config or as signing identity |
 //! | [`genesis`] | genesis blocks with built-in defaults |
-//! | [`configtx_yaml`] | genesis blocks and organisations out of configtx.yaml |
+//! | [`configtx_yaml`] | genesis blocks and organisations from configtx.yaml |
 //! | [`tls`], [`connection`] | TLS settings, addresses, HTTP/2 connections |
-//! | [`connection_file`] | the JSON file that makes commands short |
+//! | [`connection_file`] | the JSON file with the connection settings |
 //! | [`administrators`] | the administrators' identities that belong to a connection file |
-//! | [`envelope`] | making and signing envelopes |
-//! | [`broadcast`] | submitting them, many in flight |
+//! | [`envelope`] | building and signing envelopes |
+//! | [`broadcast`] | submitting envelopes, with many in flight |
 //! | [`deliver`] | fetching and following blocks, resuming after breaks |
-//! | [`backup`] | a copy of a channel's blocks in a file that is brought up to date |
-//! | [`load`] | a measured load whose every acknowledged envelope is looked for in the blocks |
+//! | [`backup`] | an incrementally updated copy of a channel's blocks in a file |
+//! | [`load`] | a load generator that checks the delivery of every acknowledged envelope |
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
 //! | [`json`] | messages as JSON, and back |
-//! | [`yaml`] | YAML files as trees that know their lines |
+//! | [`yaml`] | YAML trees with line numbers |
 //! | [`config_edit`] | changes to a channel's config, each a function |
-//! | [`config_change`] | what an update changes, for people to read |
-//! | [`config_update`] | updates made, signed, submitted, seen in a block |
+//! | [`config_change`] | human-readable descriptions of config changes |
+//! | [`config_update`] | creating, signing, submitting and awaiting config updates |
 //! | [`consenters`] | consenter entries, verified against the MSPs and the running nodes |
 //! | [`participation`] | the admin API: join, list, info, update, remove |
 //! | [`operations`] | the operations listener: readiness, version |
-//! | [`retention`] | what a node has pruned and archived; requests to prune |
-//! | [`status`] | how the nodes of a cluster stand, side by side |
+//! | [`retention`] | a node's pruning and archive status; prune requests |
+//! | [`status`] | the status of a cluster's nodes, side by side |
 //! | [`diagnostics`] | problems of nodes and channels, with codes and advice |
 //! | [`doctor`] | the same findings without codes |
 //!
-//! What applications need as well is the crate `sdk`; its modules are here under the same names.
+//! The modules that applications also need are in the `sdk` crate, and are re-exported here under the same names.
 //!
-//! Not here: anything of the server, and the command line, which is the package `ordain`. Messages are sent and handed on as the bytes they are.
+//! This crate contains neither server code nor the command line, which is the package `ordain`. Messages are sent and
+//! passed on as unmodified bytes.
 
 // A module with parts is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]

@@ -1,5 +1,5 @@
-//! TLS settings for admin listeners that a connection file leaves out. Many networks use the same authorities and
-//! client certificate for everything.
+//! Default TLS settings for admin listeners, when a connection file omits them. Many networks use the same CAs and
+//! client certificate for all listeners.
 
 use client::connection::Address;
 use client::connection_file::{ConnectionFile, TlsFiles};
@@ -8,8 +8,8 @@ use client::participation::AdminClient;
 
 use super::Failure;
 
-/// The file's `admin_tls`. Without it the file's `tls`, if the listener speaks TLS: the one at `address`, or else the
-/// first of the file that answers.
+/// Returns the file's `admin_tls`, or else its `tls` if the listener uses TLS. Probes the listener at `address`, or
+/// else the first one in the file that responds.
 pub(super) async fn of(file: &ConnectionFile, address: Option<&str>) -> Result<Option<TlsFiles>, Failure> {
     let Some(general) = file.tls.as_ref().filter(|_| file.admin_tls.is_none()) else {
         return Ok(file.admin_tls.clone());

@@ -23,14 +23,14 @@ use super::table::has_colors;
 use super::{Failure, output};
 
 /// How long a node may take to deliver a config.
-const CONFIG_TIME_MAX: Duration = Duration::from_secs(8);
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Find problems of a cluster, and say what to do about them.
+/// Diagnose a cluster and suggest fixes.
 ///
-/// Checks the nodes from outside, as an operator or a peer sees them: readiness (/readyz), clocks, versions, and for each
-/// channel whether its consenters can be reached, whether their TLS certificates are valid, known to the channel and the
-/// ones in its config, when they expire, whether BFT identities are valid and match the nodes, and whether there is a
-/// quorum. Nothing is changed. Run orderer doctor on a node's own machine to check its files, ports and settings.
+/// Checks the nodes from outside, as an operator or a peer sees them: readiness (/readyz), clocks and versions. For
+/// each channel, checks that the consenters are reachable; that their TLS certificates are valid, trusted, listed in
+/// the config and not about to expire; that BFT identities are valid and match the nodes; and that there is a quorum.
+/// Changes nothing. Run orderer doctor on a node's own machine to check its files, ports and settings.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain doctor -c ordain-quickstart/connection.json
@@ -51,7 +51,7 @@ impl Args {
         let options = self.nodes.file_options();
         let nodes = self.nodes.resolve().await?;
         let diagnosis = Wait::default()
-            .until("the answers of all nodes", examine(&nodes, &options))
+            .until("responses from all nodes", examine(&nodes, &options))
             .await??;
         if self.json {
             output::json(&diagnosis)?;
@@ -84,8 +84,8 @@ async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
 
 /// Solo channels on several nodes, and the other findings for each channel, by the newest config of any node.
 async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Finding>, Vec<Finding>), Failure> {
-    let nobody = ClientTls::for_authorities([], None).map_err(Failure::new)?;
-    let tls = nodes.tls.as_ref().unwrap_or(&nobody);
+    let anonymous = ClientTls::for_authorities([], None).map_err(Failure::new)?;
+    let tls = nodes.tls.as_ref().unwrap_or(&anonymous);
     let file = nodes.file.as_ref();
     let reachable = nodes
         .access
@@ -147,7 +147,8 @@ fn by_channel<'a>(access: &'a [NodeAccess], status: &ClusterStatus) -> BTreeMap<
         .collect()
 }
 
-/// From the admin listener, or else through Deliver: older orderers of Fabric do not serve blocks there.
+/// Fetches the config from the admin listener, or else through Deliver, because older Fabric orderers do not serve
+/// blocks on the admin listener.
 async fn newest_config(
     name: &str,
     nodes: &[&NodeAccess],
@@ -167,8 +168,8 @@ async fn newest_config(
     let Some(file) = file else {
         return Err(reason);
     };
-    let delivered = tokio::time::timeout(CONFIG_TIME_MAX, delivered_config(file, channel)).await;
-    let delivered = delivered.unwrap_or_else(|_| Err(format!("no block within {CONFIG_TIME_MAX:?}")));
+    let delivered = tokio::time::timeout(CONFIG_TIMEOUT, delivered_config(file, channel)).await;
+    let delivered = delivered.unwrap_or_else(|_| Err(format!("no block within {CONFIG_TIMEOUT:?}")));
     delivered.map_err(|error| format!("{reason}; {error}"))
 }
 

@@ -15,11 +15,11 @@ use crate::api::{AgentClient, v1};
 use crate::config::{ChannelConfig, Config};
 use crate::{key_file, orderers, owner};
 
-/// Find what is wrong with an agent, and say what to do about it.
+/// Diagnose the agent and suggest fixes.
 ///
-/// Looks at settings and files, asks the orderers how far they are, connects to guards and partners, and asks the agent how it
-/// stands: height, differences to other agents, the channel's clock, messages that are not taken, missing votes. Nothing is
-/// changed. To be run on the agent's machine.
+/// Checks settings and files, queries the orderers' heights, connects to guards and partners, and queries the agent's
+/// status: height, differences from other agents, the channel's clock, rejected messages and missing votes. Changes
+/// nothing. Run it on the agent's machine.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent doctor
@@ -31,7 +31,7 @@ pub(crate) struct Args {
     /// Print all findings as one JSON object.
     #[arg(long)]
     json: bool,
-    /// Say what would happen if this organisation left the channel or its voters. Can be repeated.
+    /// Report the effect of this organisation leaving the channel or its voters. Can be repeated.
     #[arg(long, value_name = "MSP-ID")]
     leaving: Vec<String>,
 }
@@ -79,7 +79,7 @@ fn of_settings(config: &Config) -> Vec<Finding> {
         Ok(_) if key_file::is_open(&config.account_key) => Finding::warning(
             Code::KeyFileExposed,
             &file,
-            "the account's key can be read by others than its owner",
+            "the account key is readable by other users",
         )
         .with_next(format!("chmod 600 {file}")),
         Ok(key) => Finding::ok(&file, format!("the key of account {}", key.account())),
@@ -103,8 +103,12 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
     if file.genesis.is_none() {
         let next = "add \"genesis\": \"FILE\"; ordain channel fetch NAME 0 gets the block from a node";
         findings.push(
-            Finding::problem(Code::InvalidConnectionFile, &place, "it names no genesis block")
-                .with_next(next),
+            Finding::problem(
+                Code::InvalidConnectionFile,
+                &place,
+                "the file names no genesis block",
+            )
+            .with_next(next),
         );
     }
     findings.extend(of_single_orderer(&place, &file));
@@ -123,8 +127,8 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
 }
 
 fn of_single_orderer(place: &str, file: &ConnectionFile) -> Option<Finding> {
-    let what = "it lists only one orderer, so the agent cannot notice that this orderer lags or withholds blocks, and has no other \
-                to turn to";
+    let what = "the file lists only one orderer, so the agent cannot detect that this orderer lags or withholds blocks, \
+         and cannot fail over";
     let addresses: BTreeSet<_> = file.orderers.iter().map(|orderer| &orderer.address).collect();
     (addresses.len() == 1).then(|| Finding::warning(Code::SingleOrderer, place, what))
 }
@@ -132,7 +136,7 @@ fn of_single_orderer(place: &str, file: &ConnectionFile) -> Option<Finding> {
 /// Checks a listener's settings. The agent itself calls it only while its organisation is a voter.
 fn of_listener(name: &str, settings: &Settings) -> Option<Finding> {
     let error = ::listeners::check(name, settings).err()?;
-    let next = "correct Channel.Listeners; docs/services/settings.md says where each setting is explained";
+    let next = "correct Channel.Listeners; see docs/services/settings.md";
     let place = format!("listener {name}");
     Some(Finding::problem(Code::AgentSetting, place, error.to_string()).with_next(next))
 }
@@ -175,8 +179,7 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
         let place = format!("{part} {name}");
         let Ok(address) = address.parse() else {
             findings.push(
-                Finding::problem(Code::AgentSetting, place, "its address is none")
-                    .with_next("give HOST:PORT"),
+                Finding::problem(Code::AgentSetting, place, "invalid address").with_next("give HOST:PORT"),
             );
             continue;
         };
@@ -219,7 +222,8 @@ async fn of_agent(agent: &AgentArgs) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Contracts on other chains pay what two thirds of the voters sign, by power.
+/// Checks that the remaining voters hold the two thirds of the voting power that contracts on other chains require for
+/// payouts.
 fn of_leaving(voters: &[v1::Voter], leaving: &[String]) -> Finding {
     let place = format!("without {}", leaving.join(", "));
     if let Some(unknown) = leaving
@@ -229,14 +233,17 @@ fn of_leaving(voters: &[v1::Voter], leaving: &[String]) -> Finding {
         return Finding::warning(
             Code::UnknownVoter,
             place,
-            format!("{unknown} is no voter of this channel"),
+            format!("{unknown} is not a voter of this channel"),
         );
     }
     if escrow::is_payable_without(voters, leaving) {
-        return Finding::ok(place, "the others can sign what contracts on other chains pay");
+        return Finding::ok(
+            place,
+            "the remaining voters can sign payouts from contracts on other chains",
+        );
     }
-    let what = "more than a third of the power that signs for contracts on other chains is missing, so nobody gets money back from \
-                there";
+    let what = "more than a third of the voting power for contracts on other chains is missing, so funds cannot be \
+         withdrawn from them";
     Finding::problem(Code::EscrowAtRisk, place, what)
 }
 
@@ -259,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_third_of_the_voters_is_missed_before_it_leaves() {
+    fn loss_of_a_third_of_voters_is_reported() {
         let voter = |name: &str| v1::Voter {
             organisation: name.to_owned(),
             power: 1,
@@ -278,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_of_the_agent_keeps_its_weight() {
+    fn agent_finding_keeps_its_severity() {
         let finding = v1::Finding {
             severity: v1::Severity::Problem.into(),
             what: "it stands still".to_owned(),

@@ -39,7 +39,7 @@ fn agent_without_its_only_orderer_warns_and_is_not_ready() {
     let current = bank.run(&["balance"]);
     assert_eq!(String::from_utf8_lossy(&current.stderr), "");
     let findings = String::from_utf8(bank.run(&["doctor"]).stdout).expect("text");
-    assert!(findings.contains("it lists only one orderer"), "{findings}");
+    assert!(findings.contains("the file lists only one orderer"), "{findings}");
 
     bank.kill();
     members.node.kill();

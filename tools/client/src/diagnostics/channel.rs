@@ -100,7 +100,7 @@ fn wrong_identities(config: &Bundle, nodes: &RunningNodes) -> Vec<(String, Strin
 enum IdentifiedBy {
     /// Raft: by the key of the TLS certificate that the config has for it.
     TlsKey,
-    /// BFT: by its enrolment certificate. Any TLS certificate of an authority that the channel trusts will do.
+    /// BFT: by its enrolment certificate. Any TLS certificate from a CA that the channel trusts is accepted.
     Enrolment,
 }
 
@@ -149,14 +149,14 @@ impl ConsenterReport {
     fn findings(self, can_order: bool) -> Vec<Finding> {
         let mut findings = self.findings;
         if let Some(what) = self.other_key {
-            let next = mend_key(&self.address, can_order);
+            let next = key_mismatch_advice(&self.address, can_order);
             findings.push(Finding::problem(Code::ConsenterKeyMismatch, self.place, what).with_next(next));
         }
         findings
     }
 }
 
-fn mend_key(address: &str, can_order: bool) -> String {
+fn key_mismatch_advice(address: &str, can_order: bool) -> String {
     if can_order {
         return format!(
             "restore the node's old certificate and key and restart it, or put the new certificate into the configs: \
@@ -224,7 +224,7 @@ async fn look_at(
     looked
 }
 
-/// Whether the node shows a newer certificate for the key in the config. Orderers compare nothing else.
+/// Whether the node presents a newer certificate for the key in the config. Orderers compare only the key.
 fn is_renewed(consenter: &Consenter, shown: &Shown, now: SystemTime) -> bool {
     let newer = Certificate::from_der(&shown.certificate);
     consenter.client_tls_cert == consenter.server_tls_cert
@@ -268,12 +268,15 @@ fn in_config(
         if end <= now {
             // Consenters compare only keys, so a newer certificate for the same key works.
             let what = format!("its {which} TLS certificate in the config has expired: {line}");
-            let next = format!("check that the node shows a newer one for the same key, else {rotate}");
+            let next = format!(
+                "check that the node presents a newer certificate for the same key; otherwise {rotate}"
+            );
             findings.push(Finding::warning(Code::ConsenterCertificateExpiry, place, what).with_next(next));
         } else if end <= now + EXPIRY_TIME {
             let what = format!("its {which} TLS certificate in the config expires soon: {line}");
-            let next =
-                format!("give the node a newer one for the same key (ordain crypto renew), or {rotate}");
+            let next = format!(
+                "give the node a newer certificate for the same key (ordain crypto renew), or {rotate}"
+            );
             findings.push(Finding::warning(Code::ConsenterCertificateExpiry, place, what).with_next(next));
         }
     }
@@ -299,7 +302,7 @@ fn other_key(consenter: &Consenter, shown: &Shown) -> Option<String> {
     }
     let pem = pem::encode(&pem::Pem::new("CERTIFICATE", shown.certificate.clone()));
     Some(format!(
-        "it shows another key than the config has for it\nshown:     {}\nin config: {}",
+        "the node presents a different key than the config has for it\nshown:     {}\nin config: {}",
         certificate::line(pem.as_bytes()),
         certificate::line(&consenter.server_tls_cert)
     ))
@@ -312,7 +315,7 @@ fn of_shown(place: &str, shown: &Shown, fault: Option<Code>) -> Vec<Finding> {
         problems.push(Finding::problem(code, place, what));
     }
     if let Err(reason) = &shown.accepted {
-        let what = format!("it refuses the client certificate used here: {reason}");
+        let what = format!("the node refuses the client certificate used here: {reason}");
         problems.push(Finding::problem(Code::ClientCertificateRejected, place, what));
     }
     problems
@@ -324,7 +327,7 @@ pub fn key(certificate: &[u8]) -> Option<[u8; 32]> {
     Some(Sha256::digest(parsed.public_key().raw).into())
 }
 
-/// The TLS authorities of all organisations, in DER.
+/// Returns the TLS CA certificates of all organisations, in DER.
 pub fn authorities(config: &Bundle) -> Vec<Vec<u8>> {
     config.msps().tls_authorities().map(|der| der.to_vec()).collect()
 }
@@ -343,7 +346,7 @@ mod tests {
         }
     }
     #[test]
-    fn the_end_of_a_certificate_that_its_node_has_warned_of_is_not_told_again() {
+    fn expiry_reported_by_node_is_not_repeated() {
         let (root, now) = (tempfile::tempdir().unwrap(), SystemTime::now());
         let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::P256).with_node("o1", &[]);
         let made = make(root.path(), &[org], now - Duration::from_hours(3640 * 24)).unwrap();

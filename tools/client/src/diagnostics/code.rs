@@ -4,8 +4,9 @@ use serde::Serialize;
 
 use crate::consenters::NEW_VIEW_ADVICE;
 
-pub(super) const CERTIFICATE_RENEWAL: &str = "ordain crypto renew FILE makes a new one for the SAME key, where the key of its authority is; the node reads it by \
-        itself. One with another key must be put into the channels before the node restarts: ordain config rotate";
+pub(super) const CERTIFICATE_RENEWAL: &str = "ordain crypto renew FILE issues a new certificate for the SAME key; run it where the CA's key is. The node \
+     reloads it automatically. A certificate with a new key must be added to the channels before the node \
+     restarts: ordain config rotate";
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident $(=> $advice:expr)?,)*) => {
@@ -44,8 +45,8 @@ codes! {
     /// A certificate or key file has invalid content.
     InvalidCertificateFile => "replace it with a certificate or key in PEM format; docs/operating/configuration.md explains the keys",
     /// A TLS key does not belong to its certificate.
-    KeyMismatch => "put certificate and key of one pair there; compare: openssl x509 -in CERT -noout -pubkey, openssl pkey -in KEY \
-        -pubout",
+    KeyMismatch => "install a matching certificate and key; compare: openssl x509 -in CERT -noout -pubkey, openssl pkey -in \
+         KEY -pubout",
     /// The keystore has no key for the enrolment certificate.
     SigningKeyMissing => "put the key that belongs to the certificate into the keystore folder, or the certificate of that key into \
         signcerts",
@@ -69,15 +70,15 @@ codes! {
     /// The host of a listener cannot be resolved.
     AddressUnresolved => "correct the address, or the name service",
     /// The node cannot listen on an address.
-    CannotListen => "give an address of this machine (ip addr), and a port that this user may have (above 1023)",
+    CannotListen => "give an address of this machine (ip addr), and a port that this user may bind (above 1023)",
     /// A process already listens on a port of the node.
-    PortInUse => "end that process, or give the node another port",
+    PortInUse => "stop that process, or give the node another port",
     /// The command lacks threads or file descriptors.
-    ResourceLimit => "see the limits of this user: ulimit -a",
+    ResourceLimit => "check the limits of this user: ulimit -a",
     /// A node does not respond.
-    NodeUnreachable => "is the process running there? Its log says why it ended; orderer doctor, run there, says whether it \
-        would start. If it runs: are these the addresses of its operations and admin listeners, and may \
-        this client call them (--ca, --client-cert, --client-key)?",
+    NodeUnreachable => "is the process running there? Its log shows why it stopped; orderer doctor on that machine checks \
+         whether it can start. If it is running: are these the addresses of its operations and admin listeners, \
+         and may this client call them (--ca, --client-cert, --client-key)?",
     /// The channels of a node cannot be listed.
     AdminUnreachable => "give its admin listener: --admin, or admin (and admin_tls) in the connection file",
     /// The operations listener of a node does not respond.
@@ -95,15 +96,15 @@ codes! {
     /// No node serves the channel from block 0.
     HistoryIncomplete,
     /// The config of a channel cannot be fetched or read.
-    ConfigUnavailable => "give the admin listener of a node that orders the channel (--admin, or admin and admin_tls in the connection \
-        file), or the identity of somebody who may read it",
+    ConfigUnavailable => "give the admin listener of a node that orders the channel (--admin, or admin and admin_tls in the \
+         connection file), or an identity that may read the channel",
     /// The consenters in a channel config cannot be decoded.
     InvalidConfig => "correct it with a config update: ordain config",
     /// A policy names an MSP that the channel does not have.
     UnknownOrganisation,
     /// The envelope size limit is too small for a config update.
-    SizeLimitTooLow => "ordain config set-batch --absolute-bytes. If that is refused for its size, the config can never change again: begin \
-        a new channel",
+    SizeLimitTooLow => "ordain config set-batch --absolute-bytes. If that update is rejected as too large, the config can never \
+         change again: create a new channel",
     /// A BFT view change may exceed the message size limit.
     NewViewTooLarge => NEW_VIEW_ADVICE,
     /// Too few consenters are reachable.
@@ -115,8 +116,8 @@ codes! {
     /// A consenter's TLS certificate in the config has expired or expires soon.
     ConsenterCertificateExpiry,
     /// A consenter does not accept connections.
-    ConsenterUnreachable => "is the orderer running there (its log says why it ended)? Does it listen on that port, and does no firewall \
-        stand between?",
+    ConsenterUnreachable => "is the orderer running there (its log shows why it stopped)? Is it listening on that port, and is the \
+         port open in the firewall?",
     /// A consenter's address does not serve TLS.
     ConsenterWithoutTls => "this must be its TLS listener for other orderers: General.ListenPort with General.TLS.Enabled, or \
         General.Cluster.ListenPort",
@@ -125,21 +126,20 @@ codes! {
     /// A BFT consenter's identity is invalid or differs from the config.
     ConsenterIdentityMismatch,
     /// The channel does not accept this node's block signatures.
-    SignerRejected => "set General.LocalMSPID and LocalMSPDir to those of an orderer organisation of the channel; if it is a \
-        new one, tell the channel first: ordain config add-org orderer",
+    SignerRejected => "set General.LocalMSPID and LocalMSPDir to an orderer organisation of the channel; add a new \
+         organisation to the channel first: ordain config add-org orderer",
     /// This node's cluster client certificate cannot be loaded.
     ClientCertificateUnusable => "correct General.Cluster.ClientCertificate and ClientPrivateKey, or General.TLS, first",
     /// A consenter refuses the client certificate.
-    ClientCertificateRejected => "show one that an authority of the channel's orderer organisations has issued, and check that its \
-        General.Cluster.RootCAs are still theirs",
+    ClientCertificateRejected => "use a certificate issued by a CA of the channel's orderer organisations, and check that the node's \
+         General.Cluster.RootCAs still lists those CAs",
     /// A consenter presents an expired TLS certificate.
     ServerCertificateExpired => "give the node a newer certificate for the SAME key, and send it SIGHUP: no config update is needed",
     /// A consenter's TLS certificate is not valid for its host.
-    ServerCertificateWrongHost => "issue it a certificate that has that host among its names (SAN), or change the host that the config has for it: \
-        ordain config replace-consenter",
+    ServerCertificateWrongHost => "issue the node a certificate with that host among its names (SAN), or change its host in the config: \
+         ordain config replace-consenter",
     /// The channel does not trust the CA of a consenter's TLS certificate.
-    ServerCertificateUntrusted => "use a certificate of an authority that the channel trusts, or add the new authority to the channel: \
-        ordain config set-org-msp",
+    ServerCertificateUntrusted => "use a certificate from a CA that the channel trusts, or add the new CA to the channel: ordain config set-org-msp",
     /// A consenter's TLS certificate is invalid for another reason.
     ServerCertificateInvalid => "issue the node a new TLS certificate for the same key, usable for servers and clients, and send it SIGHUP",
     /// A setting of the agent is suspicious or invalid.
@@ -155,15 +155,15 @@ codes! {
     /// The orderers have pruned blocks that the agent needs.
     BlocksPruned,
     /// A guard or partner does not accept connections.
-    PeerUnreachable => "is that agent running (Channel.ListenAddress), and does each trust the other's authority \
-        (Channel.TLS.RootCAs)? A running agent also trusts the channel's authorities, which this check does not know",
+    PeerUnreachable => "is that agent running (Channel.ListenAddress), and does each agent trust the other's CA \
+         (Channel.TLS.RootCAs)? A running agent also trusts the channel's CAs, which this check does not use",
     /// The agent does not respond.
-    AgentUnreachable => "start it with ordain-agent, and look at its log",
+    AgentUnreachable => "start it with ordain-agent, and check its log",
     /// The running agent reports a warning or problem in its status.
     AgentStatus,
     /// An organisation given with `--leaving` is not a voter.
-    UnknownVoter => "ordain-agent resolutions voters shows who votes",
+    UnknownVoter => "ordain-agent resolutions voters lists the voters",
     /// Without the leaving voters, escrow contracts cannot pay out.
-    EscrowAtRisk => "take them out of the voters first, and keep them in the channel and their agents running until ordain-agent escrow \
-        show ASSET names no list",
+    EscrowAtRisk => "remove them from the voters first, and keep them in the channel with their agents running until \
+         ordain-agent escrow show ASSET names no list",
 }

@@ -1,4 +1,4 @@
-//! One TLS handshake in which the server's certificate is judged and not refused, so that more can be said of it.
+//! A diagnostic TLS handshake that records whether the server's certificate is valid instead of rejecting it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,34 +14,34 @@ use crate::connection::Address;
 use crate::tls::fault::certificate_fault;
 use crate::tls::{Authorities, ClientTls, ServerInspector, TlsConnection, server_name};
 
-/// How long TCP, and then TLS, may take.
-const STEP_TIME_MAX: Duration = Duration::from_secs(4);
-/// How long a server may take to say that it does not want our certificate.
-const REFUSAL_TIME_MAX: Duration = Duration::from_millis(700);
+/// Timeout for the TCP connection, and again for the TLS handshake.
+const STEP_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long to wait for the server to reject the client certificate.
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// What a server showed.
+/// The certificate that a server presented, and the outcome of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
-    /// Its certificate, in DER.
+    /// The server's certificate, in DER.
     pub certificate: Vec<u8>,
-    /// Whether the authorities vouch for it under the name that was dialled, now; if not, why.
+    /// The result of verifying the certificate against the CAs, for the dialled name and the current time.
     pub verdict: Result<(), String>,
-    /// Whether it took our certificate, or the lack of one; if not, what it said.
+    /// Whether the server accepted the client certificate or its absence; otherwise the server's error.
     pub accepted: Result<(), String>,
 }
 
-/// Why nothing was shown.
+/// The reason that no certificate was received.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
-    /// No connection.
+    /// The TCP connection failed.
     #[error("{0}")]
     Tcp(String),
-    /// A connection, and no TLS on it.
+    /// The TCP connection succeeded, but the TLS handshake failed.
     #[error("no TLS there: {0}")]
     Tls(String),
 }
 
-/// Whether the HTTP/1.1 listener at `address` speaks TLS; `None` if nobody answers there.
+/// Whether the HTTP/1.1 listener at `address` uses TLS; `None` if the connection fails.
 pub async fn speaks_tls(address: &Address, tls: &ClientTls) -> Option<bool> {
     match shake_hands(address, tls, &[], "http/1.1").await {
         Ok(_) => Some(true),
@@ -50,7 +50,7 @@ pub async fn speaks_tls(address: &Address, tls: &ClientTls) -> Option<bool> {
     }
 }
 
-/// Dials `address` as a caller with the certificate of `tls`. `authorities` (DER) are to vouch for the server.
+/// Connects to `address` with the client certificate of `tls`, and verifies the server against `authorities` (DER).
 pub async fn dial(address: &Address, tls: &ClientTls, authorities: &[Vec<u8>]) -> Result<Shown, DialError> {
     Ok(inspect(address, tls, authorities).await?.0)
 }
@@ -90,7 +90,7 @@ fn fault_code(error: &Error) -> Code {
     }
 }
 
-/// What the server showed, and the connection or why there is none.
+/// Returns the server's certificate, and the connection or the handshake error.
 async fn shake_hands(
     address: &Address,
     tls: &ClientTls,
@@ -99,9 +99,9 @@ async fn shake_hands(
 ) -> Result<(ServerCertificate, Result<TlsConnection, String>), DialError> {
     let no_tls = |error: &dyn std::fmt::Display| DialError::Tls(error.to_string());
     let connecting = TcpStream::connect((address.host(), address.port()));
-    let tcp = match tokio::time::timeout(STEP_TIME_MAX, connecting).await {
+    let tcp = match tokio::time::timeout(STEP_TIMEOUT, connecting).await {
         Ok(connected) => connected.map_err(|error| DialError::Tcp(error.to_string()))?,
-        Err(_) => return Err(DialError::Tcp(format!("no answer within {STEP_TIME_MAX:?}"))),
+        Err(_) => return Err(DialError::Tcp(format!("no answer within {STEP_TIMEOUT:?}"))),
     };
     let name = server_name(address.host()).map_err(|error| no_tls(&error))?;
     let trusted: Vec<_> = authorities
@@ -113,9 +113,9 @@ async fn shake_hands(
     let mut config = tls.config_for(protocol);
     config.dangerous().set_certificate_verifier(Arc::new(verifier));
     let shaking = TlsConnection::open(Arc::new(config), name, tcp);
-    let shaken = match tokio::time::timeout(STEP_TIME_MAX, shaking).await {
+    let shaken = match tokio::time::timeout(STEP_TIMEOUT, shaking).await {
         Ok(shaken) => shaken.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no handshake within {STEP_TIME_MAX:?}")),
+        Err(_) => Err(format!("no handshake within {STEP_TIMEOUT:?}")),
     };
     match witness.0.lock().take() {
         Some(seen) => Ok((seen, shaken)),
@@ -123,18 +123,18 @@ async fn shake_hands(
     }
 }
 
-/// A server of TLS 1.3 refuses a client after the client thinks that all is done.
+/// Waits for a late rejection: in TLS 1.3 the server rejects a client after the client has completed the handshake.
 async fn taken(mut stream: TlsConnection) -> Result<(), String> {
     let mut first = [0];
-    match tokio::time::timeout(REFUSAL_TIME_MAX, stream.read(&mut first)).await {
-        Ok(Ok(0)) => Err("it closed the connection".to_owned()),
+    match tokio::time::timeout(REFUSAL_TIMEOUT, stream.read(&mut first)).await {
+        Ok(Ok(0)) => Err("the server closed the connection".to_owned()),
         Ok(Err(error)) => Err(error.to_string()),
-        // It speaks, or waits for us to.
+        // The server sent data, or is waiting for the client.
         Ok(Ok(_)) | Err(_) => Ok(()),
     }
 }
 
-/// Lets every certificate pass, and remembers it with what the authorities say.
+/// Accepts every certificate, and records it with its verification result.
 #[derive(Debug, Default)]
 struct Witness(Mutex<Option<ServerCertificate>>);
 

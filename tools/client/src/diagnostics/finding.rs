@@ -1,4 +1,4 @@
-//! Findings, and all findings together.
+//! Individual findings, and the diagnosis that collects them.
 
 use std::cmp::Reverse;
 
@@ -12,9 +12,9 @@ use super::Code;
 pub enum Severity {
     /// No problem.
     Ok,
-    /// It works now, but will fail.
+    /// The component works now, but will fail.
     Warning,
-    /// It does not work.
+    /// The component does not work.
     Problem,
 }
 
@@ -36,11 +36,11 @@ impl Severity {
 pub struct Finding {
     /// Identifies the condition; unlike the texts, it does not change between releases.
     pub code: Code,
-    /// Its severity.
+    /// Severity of the finding.
     pub severity: Severity,
     /// The node, channel, file or setting.
     pub place: String,
-    /// What was found.
+    /// Description of the finding.
     pub what: String,
     /// Advice.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -114,7 +114,7 @@ impl Diagnosis {
             .count()
     }
 
-    /// The same with its noun: `2 warnings`.
+    /// Returns the count with its noun, such as `2 warnings`.
     pub fn counted(&self, severity: Severity) -> String {
         let noun = match severity {
             Severity::Ok => "passed check",
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_comes_first_with_what_to_do() {
+    fn worst_finding_is_first_with_advice() {
         let diagnosis = Diagnosis {
             findings: vec![
                 Finding::ok("clocks", "agree"),
@@ -187,7 +187,7 @@ ok       clocks: agree
     }
 
     #[test]
-    fn colours_change_the_first_word_alone() {
+    fn colours_apply_only_to_first_word() {
         let findings = vec![Finding::ok("clocks", "agree")];
         let text = Diagnosis { findings }.text(true);
         assert!(
@@ -204,7 +204,7 @@ ok       clocks: agree
     }
 
     #[test]
-    fn where_all_is_well_it_says_so() {
+    fn healthy_diagnosis_reports_nothing_wrong() {
         let diagnosis = Diagnosis {
             findings: vec![Finding::ok("clocks", "agree")],
         };

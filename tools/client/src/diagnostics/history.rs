@@ -1,4 +1,4 @@
-//! Whether a channel can be read from its first block on, as new peers, orderers, agents and backups do.
+//! Checks that a channel can be read from its first block, as new peers, orderers, agents and backups require.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::{Code, Finding};
 use crate::retention::Retention;
 use crate::status::ClusterStatus;
 
-/// A warning for each channel of which no node serves all blocks, or will go on to.
+/// Returns a warning for each channel whose full history no node serves now, or will continue to serve.
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut channels: BTreeMap<&str, Vec<Retention>> = BTreeMap::new();
     for channel in status.nodes.iter().flat_map(|node| &node.channels) {
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_that_keeps_or_archives_everything_is_enough() {
+    fn one_node_with_full_history_suffices() {
         let what = |nodes: &[Retention]| of_channel("ch", nodes).map(|finding| finding.what);
         assert_eq!(what(&[pruning(50, None), Retention::default()]), None);
         assert_eq!(what(&[pruning(50, Some(0))]), None);

@@ -7,7 +7,7 @@ use super::{Code, Finding, Severity};
 use crate::operations::{Certificate, Reason};
 use crate::status::{ALIVE, ChannelStatus, ClusterStatus, NodeStatus};
 
-/// Before the next step in what nodes say.
+/// Separates a node's message from its suggested next step.
 const NEXT: &str = "; next: ";
 /// Larger differences get a warning: they do not affect the cluster, but confuse anyone who compares logs.
 const CLOCK_MS_FEW: i64 = 2_000;
@@ -23,7 +23,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
         .collect()
 }
 
-/// Findings about what the nodes should have in common: clocks and versions.
+/// Returns findings about differences between the nodes' clocks and versions.
 pub fn differences(status: &ClusterStatus) -> Vec<Finding> {
     let (clocks, versions) = (clocks(&status.nodes), versions(&status.nodes));
     clocks.into_iter().chain(versions).collect()
@@ -38,10 +38,9 @@ fn of_node(node: &NodeStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     if node.state == ALIVE {
         let what = match &node.error {
-            Some(error) => format!("it is alive, but its channels are not known: {error}"),
-            None => {
-                "it is alive, but its channels are not known: no admin listener is given for it".to_owned()
-            }
+            Some(error) => format!("the node is alive, but its channels are not known: {error}"),
+            None => "the node is alive, but its channels are not known: no admin listener is given for it"
+                .to_owned(),
         };
         findings.push(Finding::warning(Code::AdminUnreachable, &place, what));
     } else if node.error.is_some() {
@@ -67,15 +66,15 @@ fn of_node(node: &NodeStatus) -> Vec<Finding> {
     findings
 }
 
-/// What is wrong with a channel on a node.
+/// Returns the problems of a channel on a node.
 pub fn of_channel(place: &str, channel: &ChannelStatus) -> Vec<Finding> {
     let reasons = channel.said.reasons.iter();
     reasons.map(|reason| of_reason(place, reason)).collect()
 }
 
-/// The certificates that the nodes have warned of themselves.
+/// Returns the certificates that the nodes already warn about.
 pub fn expiring(status: &ClusterStatus) -> Vec<&Certificate> {
-    let is_told = |node: &NodeStatus, certificate: &Certificate| {
+    let is_reported = |node: &NodeStatus, certificate: &Certificate| {
         let mut reasons = node.reasons.iter();
         reasons.any(|reason| {
             reason.code.starts_with("certificate_") && reason.message.contains(&certificate.not_after)
@@ -86,15 +85,15 @@ pub fn expiring(status: &ClusterStatus) -> Vec<&Certificate> {
         told.extend(
             node.certificates
                 .iter()
-                .filter(|certificate| is_told(node, certificate)),
+                .filter(|certificate| is_reported(node, certificate)),
         );
     }
     told
 }
 
-/// What is wrong, and what to do next.
+/// Returns the description of a problem and the next step.
 pub fn explain(reason: &Reason) -> (&str, &str) {
-    // A message with a next step of its own knows better than the code does.
+    // A next step in the message is more specific than the advice for its code.
     let own = reason.message.split_once(NEXT);
     own.unwrap_or_else(|| (&reason.message, next_step(&reason.code)))
 }
@@ -113,11 +112,11 @@ pub fn of_reason(place: &str, reason: &Reason) -> Finding {
 /// Advice for a reason of `/readyz`.
 fn next_step(code: &str) -> &'static str {
     match code {
-        "starting" => "wait until it has opened its channels; the log shows the progress",
-        "stopping" => "start it again, if that was not meant",
+        "starting" => "wait until the node has opened its channels; the log shows the progress",
+        "stopping" => "start the node again if it was not meant to stop",
         "disk_full" | "disk_low" => {
-            "free some space or enlarge the file system: the node then continues by itself. What may be deleted: \
-             docs/operating/operations.md"
+            "free some space or enlarge the file system: the node then resumes automatically. For files that \
+             may be deleted, see docs/operating/operations.md"
         }
         "disk_hangs" => "check the disk (dmesg, iostat): a restart of the node does not help",
         "certificate_expired" | "certificate_expires" => CERTIFICATE_RENEWAL,
@@ -132,16 +131,14 @@ fn next_step(code: &str) -> &'static str {
              docs/operating/recover.md#damaged-blocks"
         }
         "retention_stalled" => "docs/operating/retention.md#when-the-archive-fails",
-        "removing" => {
-            "if it does not finish by itself, run ordain channel remove again: it continues where it stopped"
-        }
+        "removing" => "if the removal does not finish, run ordain channel remove again to resume it",
         "onboarding" => {
             "wait. If the height does not grow: can this node reach the orderer endpoints of the channel?"
         }
         "behind" => "can this node reach the orderer endpoints of the channel? Do they still serve it?",
         "two_histories" => {
-            "find out which node was put back to an older state of its disk, decide which history stays, and begin anew \
-             on the nodes that have the other one: docs/operating/recover.md"
+            "find out which node was restored to an older disk state, decide which history to keep, and \
+             rebuild the nodes that have the other one: docs/operating/recover.md"
         }
         "channel_missing" => {
             "if it was never joined: ordain channel join, with -c and --admin of this node. If its data are lost: the same with \
@@ -155,7 +152,7 @@ fn next_step(code: &str) -> &'static str {
             "start members until a quorum can reach each other; ordain doctor names those that cannot be reached"
         }
         "member_missing" => "find out why that member does not answer before another one fails",
-        _ => "see the log of the node",
+        _ => "check the node's log",
     }
 }
 
@@ -175,7 +172,7 @@ fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
         let ours = clocks.iter().map(|(_, clock)| clock.saturating_abs()).min()?;
         if ours > CLOCK_MS_FEW {
             let what = format!(
-                "this machine's clock is {} s away from those of all nodes",
+                "this machine's clock differs from all nodes' clocks by {} s",
                 ours / 1000
             );
             return Some(
@@ -230,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_are_well_are_told_to_be() {
+    fn healthy_nodes_get_ok_findings() {
         let findings = told(vec![node("a", 0), node("b", 100)]);
         assert!(
             findings.iter().all(|finding| finding.severity == Severity::Ok),
@@ -240,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_that_are_apart_are_named() {
+    fn clock_skew_is_reported() {
         for (ahead, severity, what) in [
             (1_000, Severity::Ok, "within 1.0 s"),
             (3_500, Severity::Warning, "b is 3.5 s ahead of a"),
@@ -252,13 +249,15 @@ mod tests {
         }
         let finding = clocks(&[node("a", 9_000), node("b", 9_500)]).unwrap();
         assert!(
-            finding.what.contains("this machine's clock is 9 s"),
+            finding
+                .what
+                .contains("this machine's clock differs from all nodes' clocks by 9 s"),
             "{finding:?}"
         );
     }
 
     #[test]
-    fn each_reason_comes_with_what_to_do() {
+    fn each_reason_has_advice() {
         let mut broken = node("a", 0);
         broken.reasons = vec![Reason {
             code: "disk_low".to_owned(),
@@ -271,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_answer_is_a_problem() {
+    fn unresponsive_node_is_a_problem() {
         let gone = NodeStatus {
             node: "a".to_owned(),
             state: crate::status::UNREACHABLE.to_owned(),
@@ -284,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn an_orderer_that_tells_less_is_well_with_a_note_and_not_without_its_channels() {
+    fn fabric_orderer_is_healthy_only_with_known_channels() {
         let fabric = |state: &str| NodeStatus {
             state: state.to_owned(),
             note: Some("it has no /readyz".to_owned()),
@@ -302,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn different_versions_are_warned_of() {
+    fn version_skew_produces_warning() {
         let newer = NodeStatus {
             version: Some("0.2.0".to_owned()),
             ..node("b", 0)

@@ -1,4 +1,5 @@
-//! Finds what can lock everybody out of a config: policies that name unknown organisations, and a size limit that no update fits into.
+//! Finds settings that can make a config unchangeable: policies that name unknown organisations, and a size limit that
+//! no update fits into.
 
 use configtx::Bundle;
 use prost::Message as _;
@@ -13,17 +14,19 @@ pub fn findings(config: &Bundle) -> Vec<Finding> {
     let unknown = config.policies().unknown_msp_ids().into_iter();
     let found = unknown.map(|(path, msp_id)| {
         let place = format!("policy {path} of {}", config.channel_id());
-        let what = format!("it names {msp_id}, and the channel has no organisation with this MSP id");
+        let what = format!("the policy names {msp_id}, but the channel has no organisation with this MSP id");
         let next = format!(
-            "ordain config set-policy {path} RULE. If nobody can sign that any more, first add an organisation with the \
-             id {msp_id}, whose administrator can: whoever adds one has this say"
+            "ordain config set-policy {path} RULE. If that update can no longer be signed, first add an \
+             organisation with the id {msp_id}, whose administrator can sign it; any organisation added with \
+             that id gains this power"
         );
         Finding::warning(Code::UnknownOrganisation, place, what).with_next(next)
     });
     found.chain(of_size_limit(config)).collect()
 }
 
-/// The smallest `absolute_max_bytes` with which `config` can still be changed: the limit holds for the envelope with the next config too.
+/// Returns the smallest `absolute_max_bytes` at which `config` can still be changed: the limit also applies to the
+/// envelope with the next config.
 pub fn absolute_bytes_min(config: &Bundle) -> usize {
     config.config().encoded_len() + UPDATE_BYTES
 }
@@ -34,8 +37,9 @@ fn of_size_limit(config: &Bundle) -> Option<Finding> {
         absolute_bytes_min(config),
     );
     (limit < needed).then(|| {
-        let what =
-            format!("it takes envelopes of {limit} bytes at most, and a config update needs about {needed}");
+        let what = format!(
+            "the channel accepts envelopes of {limit} bytes at most, but a config update needs about {needed}"
+        );
         Finding::warning(
             Code::SizeLimitTooLow,
             format!("channel {}", config.channel_id()),
@@ -56,7 +60,7 @@ mod tests {
     use crate::config_edit::policy::set_policy;
 
     #[test]
-    fn a_policy_with_a_mistyped_organisation_is_found() {
+    fn policy_with_mistyped_organisation_is_reported() {
         let block = "../../tests/vectors/ecdsa/blocks/raft-three.block";
         let block = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(block)).unwrap();
         let config = Bundle::from_block(&Block::decode(&block[..]).unwrap()).unwrap();
@@ -66,6 +70,6 @@ mod tests {
         let found = findings(&Bundle::new(config.channel_id().clone(), edited).unwrap());
         assert_eq!(found.len(), 1);
         assert!(found[0].place.starts_with("policy /Channel/Application/Writers"));
-        assert!(found[0].what.contains("it names Org1Msp"), "{found:?}");
+        assert!(found[0].what.contains("the policy names Org1Msp"), "{found:?}");
     }
 }

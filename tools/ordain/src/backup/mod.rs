@@ -168,7 +168,7 @@ impl Nodes {
         self.next(&mut stream, position, &mut Wait::default()).await
     }
 
-    /// Receives the block at `position`, and reports if it comes from another node than the previous block.
+    /// Receives the block at `position`, and reports a failover to another node.
     async fn next(
         &self,
         stream: &mut FailoverStream,

@@ -97,7 +97,7 @@ pub(super) struct Args {
     /// Type of the signing key; the connection file must list an identity with it. Several are used in turn.
     #[arg(long, value_enum, value_delimiter = ',')]
     key: Vec<KeyArg>,
-    /// Channel [default: that of the connection file]. May be repeated: envelopes are spread over all.
+    /// Channel [default: the connection file's channel]. May be repeated: envelopes are spread over all.
     #[arg(long, value_name = "NAME")]
     channel: Vec<String>,
     /// How long to wait for the next outstanding response or block.
