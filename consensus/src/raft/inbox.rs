@@ -25,7 +25,7 @@ const UNMARKED_BYTES_MAX: usize = 8 << 20;
 /// Added to the size of each message.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
-/// Most bytes of entries taken at once, and most envelopes.
+/// Maximum entry bytes and envelope count per read.
 const ENTRIES_TAKEN_BYTES: usize = 1 << 20;
 const SUBMITTED_TAKEN_MAX: usize = 256;
 
@@ -51,7 +51,7 @@ struct Queues {
     urgent: Queue,
     entries: Queue,
     submitted: Queue,
-    /// Of the envelopes in `submitted`, by sender.
+    /// Bytes in `submitted`, by sender.
     submitted_bytes: BTreeMap<ConsenterId, usize>,
     /// Envelopes without a mark.
     unmarked: Queue,
@@ -97,7 +97,7 @@ impl Inbox {
     ) -> Result<(), ReceiveError> {
         loop {
             let mut emptied = pin!(self.emptied.notified());
-            emptied.as_mut().enable(); // before the look, or a take in between would be missed
+            emptied.as_mut().enable(); // register before checking, so that no wakeup is missed
             match self.put(from, message.clone()) {
                 Err(ReceiveError::Full) => emptied.await,
                 done => return done,
@@ -265,7 +265,7 @@ mod tests {
     const TWO: ConsenterId = ConsenterId(2);
 
     #[test]
-    fn what_is_urgent_overtakes_and_envelopes_come_last() {
+    fn urgent_messages_come_first_and_envelopes_last() {
         let inbox = Inbox::default();
         let sent = [
             submit(10, Some(MARK)),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_kind_drops_its_own_messages_and_no_others() {
+    fn full_queue_drops_only_its_own_kind() {
         let inbox = Inbox::default();
         inbox.put(ONE, consensus(APPEND, 2 * ENTRIES_BYTES_MAX)).unwrap();
         assert_eq!(inbox.put(TWO, consensus(APPEND, 1)), Err(ReceiveError::Full));
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_taken_a_part_at_a_time() {
+    fn entries_are_read_in_bounded_batches() {
         let inbox = Inbox::default();
         for _ in 0..5 {
             inbox.put(ONE, consensus(APPEND, 1 << 19)).unwrap();
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_brings_an_envelope_without_a_mark_waits_for_room() {
+    fn sender_of_unmarked_envelope_waits_for_capacity() {
         let inbox = Inbox::default();
         inbox.put(ONE, submit(UNMARKED_BYTES_MAX, None)).unwrap();
         let mut late = Box::pin(inbox.put_when_room(TWO, submit(10, None)));
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_inbox_says_so() {
+    fn closed_inbox_rejects_messages() {
         let inbox = Inbox::default();
         inbox.put(ONE, consensus(8, 1)).unwrap();
         inbox.close();

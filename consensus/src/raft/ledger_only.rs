@@ -1,15 +1,15 @@
-//! The raft log of a member of which only the blocks are there: those that other software ordered, and the question
-//! whether a log fits the blocks.
+//! Creates a Raft log for a member that has only blocks, such as blocks ordered by other software, and checks whether a
+//! log matches a ledger.
 //!
-//! When *all* members of a channel are stopped, have the same blocks, and none of their old logs is used any more, they may
-//! begin a new log together: one that holds nothing but a checkpoint with the newest block. The rules of
-//! `docs/adr/017-a-member-that-lost-its-log-only-follows.md` guard against the promises of an old log; here there are no
-//! other members left that could count on one.
+//! When *all* members of a channel are stopped, have the same blocks, and never use their old logs again, they may
+//! start new logs that contain only a checkpoint with the latest block. The rules in
+//! `docs/adr/017-a-member-that-lost-its-log-only-follows.md` protect members that rely on an old log, and in this case
+//! there are none.
 //!
-//! The new log begins above whatever the old ones held: its checkpoint has the raft index that the newest block names,
-//! plus [`GAP`], and the same number as term. A leader's first entry takes an index, so an old log has fewer terms than
-//! entries but for elections that nobody won. A member that is started with its old log by mistake therefore can be
-//! elected by nobody, and takes the new checkpoint as that of a leader far ahead.
+//! The new log starts above all old logs: its checkpoint's index and term are both the latest block's Raft index plus
+//! [`GAP`]. Each leader's first entry uses an index, so an old log has fewer terms than entries, apart from failed
+//! elections. A member started with its old log by mistake therefore cannot be elected, and installs the new checkpoint
+//! like any lagging follower.
 
 use std::sync::Arc;
 
@@ -27,8 +27,8 @@ use crate::wal::{Checkpoint, HardState, Identity, LogState, LogWrite, MembersAt,
 /// How far above the newest block's raft index a new log begins.
 pub const GAP: u64 = 1 << 20;
 
-/// Replaces what `log` has of `channel` by a log that begins with `newest`, for the member `id`. `metadata` is what the
-/// newest block that says anything says. Answers the index it begins with.
+/// Replaces the log of `channel` with a log for member `id` that starts at block `newest`. `metadata` is the latest
+/// Raft metadata in the ledger. Returns the first index.
 pub fn begin_anew(
     log: &dyn Wal,
     channel: &ChannelId,
@@ -139,8 +139,8 @@ fn tip_at(newest: Block, metadata: BlockMetadata) -> Result<Tip, StateError> {
     tip_of(BlockNumber(number), newest, metadata)
 }
 
-/// What shows that part of `log` is gone, where `newest` is the newest block of the ledger and `metadata` what it, or the
-/// newest before it that says anything, says. None where the log is whole, or there never was one.
+/// Returns evidence that part of `log` is lost, or `None` if the log is complete or never existed. `newest` is the
+/// ledger's latest block and `metadata` its latest Raft metadata.
 pub fn loss_of(log: &LogState, newest: Block, metadata: BlockMetadata) -> Option<String> {
     match tip_at(newest, metadata) {
         Ok(tip) => loss(log, &tip),
@@ -148,7 +148,7 @@ pub fn loss_of(log: &LogState, newest: Block, metadata: BlockMetadata) -> Option
     }
 }
 
-/// The same, where the tip is known.
+/// Like `loss_of`, for a known tip.
 pub(super) fn loss(log: &LogState, tip: &Tip) -> Option<String> {
     let identity = log.identity.as_ref()?;
     identity.lost.clone().or_else(|| find_loss(log, identity, tip))
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_log_begins_above_the_old_one_and_nothing_of_it_is_lost() {
+    fn new_log_starts_above_old_log_and_is_complete() {
         let log = begun();
         let checkpoint = log.checkpoint.clone().unwrap();
         assert_eq!((checkpoint.index, checkpoint.term), (20 + GAP, 20 + GAP));
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_lacks_what_the_ledger_has_is_told_from_none() {
+    fn log_behind_ledger_is_distinguished_from_missing_log() {
         let mut log = begun();
         log.checkpoint = None;
         assert!(loss_of(&log, block(), metadata(20)).is_some());

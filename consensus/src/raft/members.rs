@@ -18,7 +18,7 @@ impl Membership for RaftValidator {
             .map_err(|error| error.to_string())
     }
 
-    /// The ids are those of the config's members, and the raft index never falls.
+    /// Checks that the ids match the config's members and that the Raft index never decreases.
     fn check_block(
         &self,
         number: BlockNumber,
@@ -27,7 +27,7 @@ impl Membership for RaftValidator {
         config: &Bundle,
     ) -> Vec<String> {
         let (Ok(consenters), Ok(before)) = (consenters(config), read(before)) else {
-            return Vec::new(); // told with the config, and with the block before
+            return Vec::new(); // already reported for the config or the previous block
         };
         let metadata = match read(carried) {
             Ok(Some(metadata)) => metadata,

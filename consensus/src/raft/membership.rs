@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn one_may_come_or_go_or_take_the_place_of_another() {
+    fn single_add_remove_or_rotation_is_detected() {
         use MemberChange::{Add, None, Remove, Rotate};
         let five = ConsenterId(5);
         assert_eq!(change(&[1, 2, 3], &[1, 2, 5], &[3, 2, 1]), Ok(None));
@@ -199,13 +199,13 @@ mod tests {
     }
 
     #[test]
-    fn members_without_known_ids_are_those_of_a_new_channel() {
+    fn unknown_ids_default_to_new_channel_numbering() {
         let id = ConsenterId(2);
         assert_eq!(change(&[1, 2], &[], &[1]), Ok(MemberChange::Remove { id }));
     }
 
     #[test]
-    fn a_new_address_is_no_change_of_members() {
+    fn address_change_is_not_a_membership_change() {
         let mut moved = members(&[1, 2]);
         moved[1].host = "elsewhere".into();
         moved[1].server_tls_cert = vec![9].into();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn two_at_once_are_named() {
+    fn error_names_all_members_of_multiple_changes() {
         for (new, text) in [
             (&[1, 2, 3, 4, 5][..], "o4:7050, o5:7050 added, none removed"),
             (&[1], "none added, o2:7050, o3:7050 removed"),

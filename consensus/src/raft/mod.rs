@@ -8,7 +8,7 @@
 //!                          └──> Transport, BlockSource ──> the other consenters
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`core`] | one member as a pure function from events to actions |
 //! | `node`, `wire` | wrapper of raft-rs; conversion and checks of its messages |

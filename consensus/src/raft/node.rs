@@ -59,7 +59,7 @@ pub(super) struct Ready {
     pub(super) must_sync: bool,
     /// Replaces the log.
     pub(super) snapshot: Option<Checkpoint>,
-    /// May be sent at once.
+    /// May be sent immediately.
     pub(super) messages: Vec<Outgoing>,
     /// May be sent once this and all earlier writes are durable.
     pub(super) persisted_messages: Vec<Outgoing>,
@@ -69,7 +69,7 @@ pub(super) struct Ready {
 
 pub(super) struct Node {
     raw: RawNode<Window>,
-    /// In rising order.
+    /// In ascending order.
     voters: Vec<ConsenterId>,
     /// A voter that was dropped although the log still has it.
     pub(super) missing: Option<ConsenterId>,
@@ -179,7 +179,7 @@ impl Node {
         self.raw.mut_store()
     }
 
-    /// In rising order.
+    /// In ascending order.
     pub(super) fn voters(&self) -> &[ConsenterId] {
         &self.voters
     }
@@ -332,7 +332,8 @@ impl Node {
 
     pub(super) fn take_ready(&mut self) -> Ready {
         let mut ready = self.raw.ready();
-        // raft-rs lets a leader's messages go at once. The last voter leads in the step in which it granted a vote.
+        // raft-rs sends a leader's messages without waiting for a sync. The last voter can become leader in the step in
+        // which it granted a vote, and that vote must be durable first.
         let is_vote = |message: &Message| message.get_msg_type() == MessageType::MsgRequestVoteResponse;
         let (mut after, messages): (Vec<_>, Vec<_>) = ready.take_messages().into_iter().partition(is_vote);
         after.extend(ready.take_persisted_messages());

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_tools_search_for_is_said_as_they_expect_it() {
+    fn log_lines_match_texts_that_tools_expect() {
         let id = ConsenterId;
         for (notice, expected) in [
             (
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_are_told_of_one_by_one_unless_they_are_many() {
+    fn block_log_lines_are_rate_limited() {
         let metadata = BlockMetadata {
             raft_index: 9,
             ..BlockMetadata::default()
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn an_eviction_is_told_in_this_order() {
+    fn eviction_log_lines_appear_in_order() {
         let lines = said(|notices| {
             notices.suspecting_eviction(Duration::from_millis(10_040));
             notices.evicted(BlockNumber(1));
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_interval_of_the_node_is_written_as_a_duration_of_go() {
+    fn tick_override_is_logged_as_go_duration() {
         let lines = said(|notices| notices.tick_overridden(Duration::from_millis(642)));
         let expected = "INFO TickIntervalOverride is set, overriding channel configuration tick interval to 642ms channel=ch1 \
              node=26";

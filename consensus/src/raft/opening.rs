@@ -1,4 +1,4 @@
-//! What a chain begins with: read from the ledger, the config in force and the log.
+//! Reads a chain's initial state from the ledger, the current config and the log.
 
 use std::time::Duration;
 
@@ -21,11 +21,12 @@ use crate::member::Member;
 use crate::support::{BlockReadError, ConsenterSupport, find_block, read_block};
 use crate::wal::{Identity, LogError, LogState, LogWrite, Wal};
 
-/// How long what was taken in may take when the chain is halted and others can go on.
+/// Timeout for ordering accepted envelopes during a halt, when other members can continue.
 const HALT_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// All that the chain of a channel begins with. `metadata` is what the newest block carries; both numbers must be new for
-/// each chain, since a channel may have several one after another in one process. Reads the disk.
+/// Loads the initial state of a channel's chain. `metadata` is the latest block's consenter metadata. The seed and
+/// incarnation must be unique per chain, since one process may run several chains of a channel in succession. Performs
+/// blocking I/O.
 pub(super) fn open(
     support: &dyn ConsenterSupport,
     metadata: &ConsenterMetadata,
@@ -66,8 +67,8 @@ pub(super) fn open(
     })
 }
 
-/// Whether the newest block is the config block that made a channel of another type one of raft. Of a ledger that cannot be
-/// read that is not said; what is wrong with it shows elsewhere.
+/// Whether the latest block is the config block that switched the channel to Raft. Returns false for an unreadable
+/// ledger; that error is reported elsewhere.
 fn is_first_of_raft(support: &dyn ConsenterSupport) -> bool {
     let kind_before = || {
         let before = read_block(support, BlockNumber(support.height().0.checked_sub(2)?)).ok()?;
@@ -78,7 +79,7 @@ fn is_first_of_raft(support: &dyn ConsenterSupport) -> bool {
     kind_before().is_some_and(|kind| kind != ETCDRAFT)
 }
 
-/// The log on disk, or what stands for it where it is lost.
+/// Loads the log from disk, replacing it or recording the loss if it is lost.
 fn own_log(
     support: &dyn ConsenterSupport,
     tip: &Tip,
@@ -93,25 +94,25 @@ fn own_log(
         LostLog::Record(identity) => write_identity(channel, log, identity)?,
         LostLog::BeginAnew => {
             log.write(&[(channel.clone(), new_log(id, tip))])?;
-            tracing::warn!(%channel, "A new raft log begins behind block [{}]: this node alone orders the channel", tip.number.0);
+            tracing::warn!(%channel, "Starting a new raft log after block [{}]: this node is the channel's only consenter", tip.number.0);
         }
     }
     Ok(log.load(channel)?)
 }
 
-/// What to do where a log is lost.
+/// How to handle a possibly lost log.
 #[derive(Debug, PartialEq, Eq)]
 enum LostLog {
-    /// It is not, or the core sees to it.
+    /// The log is intact, or the core handles the loss.
     No,
-    /// Put this on record.
+    /// Persist this identity.
     Record(Identity),
-    /// Begin a new one behind the ledger.
+    /// Start a new log after the end of the ledger.
     BeginAnew,
 }
 
-/// A channel's only member can get its log from nobody, and has promised nothing to anybody. So it begins a new one, if it is
-/// known that it had one for these blocks, or that another consensus type ordered them.
+/// A channel's only member has no peer to fetch the log from, and no peer relies on its log. It starts a new log if it
+/// is known to have had one for these blocks, or if another consensus type ordered them.
 fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_over: bool) -> LostLog {
     let Some(identity) = &found.identity else {
         return match tip.number {
@@ -123,7 +124,7 @@ fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_
     };
     let was_alone = found.members.voters.iter().all(|voter| *voter == id);
     if identity.id == Identity::UNKNOWN_ID {
-        // The ledger is never behind the log in this.
+        // The ledger's id is never older than the log's id.
         let known = Identity {
             id,
             ..identity.clone()
@@ -150,12 +151,12 @@ fn origin(support: &dyn ConsenterSupport) -> Result<Origin, StateError> {
     Ok(Origin { genesis, first })
 }
 
-/// Puts on record that a follower now brings the ledger ahead of the log: a member whose certificate was replaced comes
-/// back under its id when the node has the new one.
+/// Records that a follower will advance the ledger beyond the log. A member whose certificate was rotated returns under
+/// the same id once the node has the new certificate.
 pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), LogError> {
     let state = log.load(channel)?;
     match state.identity {
-        // It is no member now, and gets an id that it never had.
+        // The node is not a member now, and will get a fresh id.
         Some(lost) if lost.id == Identity::UNKNOWN_ID => log.remove(channel),
         identity => match identity.and_then(Identity::followed) {
             Some(identity) => write_identity(channel, log, identity),
@@ -172,7 +173,7 @@ fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Res
     log.write(&[(channel.clone(), write)])
 }
 
-/// The config in force, as the core needs it.
+/// Returns the parts of the current config that the core needs.
 pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigInForce, StateError> {
     let kind = support.consensus_type();
     if kind != ETCDRAFT {
@@ -190,8 +191,8 @@ pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigIn
     })
 }
 
-/// The ledger's tip, for a config with this many consenters. `metadata` is what its newest block says, if it says
-/// anything.
+/// Reads the ledger's tip for a config with this many consenters. `metadata` is the latest block's Raft metadata, if
+/// any.
 pub(super) fn tip(
     support: &dyn ConsenterSupport,
     metadata: Option<BlockMetadata>,
@@ -221,7 +222,7 @@ pub(super) fn tip_of(
     })
 }
 
-/// What the newest block says that says anything; what a genesis block means if none does.
+/// Returns the latest Raft metadata in the ledger, or the genesis default if no block has any.
 fn newest_metadata(
     support: &dyn ConsenterSupport,
     tip: BlockNumber,
@@ -258,7 +259,7 @@ mod tests {
         tip_of(BlockNumber(number), block, metadata).unwrap()
     }
 
-    /// A log without entries, of which the records are there.
+    /// Returns a log that has records but no entries.
     fn emptied(identity: Identity, voters: &[u64]) -> LogState {
         LogState {
             identity: Some(identity),
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_member_begins_a_new_log_where_its_own_was_damaged() {
+    fn single_member_replaces_its_corrupt_log() {
         let damaged = Identity::unreadable(OWN, "damage");
         for (found, is_alone, expected) in [
             (emptied(damaged.clone(), &[1]), true, LostLog::BeginAnew),
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_member_without_any_log_waits_until_an_operator_vouches_for_its_blocks() {
+    fn single_member_without_log_waits_for_operator_confirmation() {
         let nothing = LogState::default();
         let LostLog::Record(unproven) = lost_log(&nothing, &tip(7), OWN, true, false) else {
             panic!("they may be an old backup");
@@ -319,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_was_lost_with_all_others_is_that_of_the_id_in_the_ledger() {
+    fn total_log_loss_uses_id_from_ledger() {
         let found = emptied(Identity::unreadable(Identity::UNKNOWN_ID, "damage"), &[]);
         let expected = LostLog::Record(Identity::unreadable(OWN, "damage"));
         assert_eq!(lost_log(&found, &tip(7), OWN, false, false), expected);

@@ -12,7 +12,7 @@ use protos::wire::etcdraft::Consenter;
 use super::membership::{MemberChange, MembershipError, address};
 use crate::consenter::{ConfigChange, MetadataError, MetadataValidator};
 
-/// Groups of the orderer organisations begin with this.
+/// Path prefix of the orderer organisations' groups.
 const ORDERER_ORGS: &str = "/Channel/Orderer/";
 
 /// Checks configs of raft channels.
@@ -22,7 +22,7 @@ pub struct RaftValidator;
 /// Why consenter metadata is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RaftMetadataError {
-    /// No metadata. The reference lets an update that empties it pass, and then every node of it stops.
+    /// The metadata is empty. A channel without consenters cannot order.
     #[error("etcdraft metadata is empty: without consenters the channel would stop")]
     Empty,
     /// Invalid options or consenters.
@@ -42,14 +42,14 @@ pub enum RaftMetadataError {
         consenter: String,
         /// `client` or `server`.
         side: &'static str,
-        /// In decimal; none if the certificate does not read.
+        /// Decimal serial number; `None` if the certificate cannot be parsed.
         serial: Option<String>,
         source: TlsCertificateError,
     },
     /// Two consenters share a certificate.
     #[error("consenters {first} and {second} have the same TLS certificate")]
     SharedCertificate {
-        /// `host:port` of one.
+        /// `host:port` of the first consenter.
         first: String,
         /// `host:port` of the other.
         second: String,
@@ -109,7 +109,7 @@ fn read(bundle: &Bundle) -> Result<Vec<Consenter>, RaftMetadataError> {
     Ok(RaftMetadata::read(metadata, Severity::Intake)?.consenters)
 }
 
-/// Consenters of the config in force. Empty if it was committed without metadata.
+/// Returns the consenters of the current config. Empty if it was committed without metadata.
 fn consenters_in_force(bundle: &Bundle) -> Vec<Consenter> {
     let metadata = &bundle.orderer().consensus_type.metadata;
     let read = RaftMetadata::read(metadata, Severity::Commit);

@@ -150,7 +150,7 @@ fn snapshot_to_wire(mut snapshot: Snapshot) -> raftpb::Snapshot {
     }
 }
 
-/// Makes a message that was checked one of raft-rs.
+/// Converts a validated message to its raft-rs form.
 fn from_wire(message_type: MessageType, message: raftpb::Message) -> Message {
     let mut out = Message::default();
     out.set_msg_type(message_type);
@@ -206,7 +206,7 @@ fn snapshot_from_wire(snapshot: raftpb::Snapshot) -> Snapshot {
     out
 }
 
-/// A leader's state that was checked, as the log keeps it.
+/// Converts a validated snapshot to a log checkpoint.
 pub(super) fn checkpoint(snapshot: &Snapshot) -> Checkpoint {
     let metadata = snapshot.get_metadata();
     let voters = metadata.get_conf_state().get_voters();

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 
 use crate::wal::{LogError, LogWrite, Wal};
 
-/// Most bytes written by one sync.
+/// Maximum bytes per sync.
 const GATHERED_BYTES_MAX: usize = 16 << 20;
-/// Most writes by one sync.
+/// Maximum writes per sync.
 const GATHERED_MAX: usize = 4096;
 /// Added to the size of each write and entry.
 const WRITE_OVERHEAD_BYTES: usize = 128;
@@ -93,7 +93,7 @@ impl LogWriter {
 }
 
 impl ChannelLog {
-    /// Queues a write behind the earlier ones.
+    /// Queues a write after the earlier ones.
     pub(crate) fn write(&self, number: u64, write: LogWrite) {
         let job = Job {
             channel: self.channel.clone(),
@@ -108,7 +108,7 @@ impl ChannelLog {
 
     /// Waits for the next change.
     pub(crate) async fn progress(&mut self) -> Progress {
-        // Without a sender it would be an error, and `self` has one.
+        // This fails only if the sender is dropped, and `self` owns one.
         let _ = self.seen.changed().await;
         self.seen.borrow_and_update().clone()
     }
@@ -137,7 +137,7 @@ fn gather(first: Job, jobs: &mpsc::Receiver<Job>) -> Vec<Job> {
     gathered
 }
 
-/// Writes all of them and reports.
+/// Writes all jobs and reports the results.
 fn write_all(log: &dyn Wal, mut jobs: Vec<Job>) {
     jobs.retain(|job| job.progress.borrow().failure().is_none());
     let writes = jobs
@@ -146,7 +146,7 @@ fn write_all(log: &dyn Wal, mut jobs: Vec<Job>) {
         .collect::<Vec<_>>();
     match write_retrying(log, &writes, &jobs) {
         Ok(()) => jobs.iter().for_each(|job| report(&job.progress, Ok(job.number))),
-        // Nothing was written. The fault may be in one of them.
+        // Nothing was written. Retry individually, since a single write may be invalid.
         Err(_) => {
             for (job, write) in jobs.iter().zip(writes) {
                 if job.progress.borrow().failure().is_none() {
@@ -207,10 +207,10 @@ mod tests {
     use super::*;
     use crate::wal::{Identity, LogState, RetiredLogOrigin};
 
-    /// What a call of `write` had in it: channel and identity of each.
+    /// The channel and identity of each write in one `write` call.
     type Call = Vec<(String, u64)>;
 
-    /// Keeps nothing but the calls; each first takes its answer from `answers`, and waits for the gate.
+    /// Records calls without storing data. Each call takes its result from `answers` and waits for the gate.
     #[derive(Default)]
     struct FakeLog {
         gate: Mutex<()>,
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_at_fault_fails_its_channel_alone() {
+    async fn invalid_write_fails_only_its_channel() {
         let log = Arc::new(FakeLog::default());
         let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn Wal>);
         let (mut good, mut bad) = (channel(&writer, "good"), channel(&writer, "bad"));

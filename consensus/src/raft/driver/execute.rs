@@ -27,7 +27,7 @@ impl Driver {
     pub(super) fn execute_actions(&mut self) {
         let mut actions = std::mem::take(&mut self.actions);
         actions.drain(..).for_each(|action| self.execute(action));
-        self.actions = actions; // keeps its memory for the next step
+        self.actions = actions; // reuse the allocation in the next step
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         self.follow_ups
             .extend(unsent.map(|(to, numbers)| Event::Unsent { to, numbers }));
@@ -106,7 +106,7 @@ impl Driver {
         }
     }
 
-    /// Queries the other consenters, of the config in force and of the one in `before`.
+    /// Queries the other consenters in the current config and in `before`.
     fn query_channel(&mut self, first: Option<Hash>, before: &Bytes) {
         let mut others = config_in_force(&*self.io.support).map_or(Vec::new(), |config| config.consenters);
         let former = RaftMetadata::read(before, Severity::Commit).map_or(Vec::new(), |read| read.consenters);

@@ -10,7 +10,7 @@
 //!
 //! It never waits for one operation: results are events too. So heartbeats continue while disks are busy.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `execute` | executes actions |
 //! | `queries` | requests to other orderers |
@@ -134,7 +134,7 @@ impl Driver {
         {
             self.step(Event::Received { from, message });
         }
-        self.received = received; // keeps its memory, and what the core has not seen when it ends
+        self.received = received; // reuse the allocation, and keep unprocessed messages for shutdown
     }
 
     fn log_progress(&mut self, progress: Progress) {
@@ -182,7 +182,7 @@ impl Driver {
         self.core.step(event, &*self.io.support, &mut self.actions);
         self.shared.dropped.store(self.core.dropped(), Ordering::Relaxed);
         if led && !self.core.leads() {
-            self.io.transport.forget_heartbeats(); // but not the votes that this step wants sent
+            self.io.transport.forget_heartbeats(); // before queueing this step's votes, which must still be sent
         }
         self.execute_actions();
     }

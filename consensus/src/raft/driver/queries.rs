@@ -21,7 +21,7 @@ use crate::raft::opening::{config_in_force, tip};
 use crate::shell::lock;
 use crate::support::{BlockReadError, ConsenterSupport, WriteError, read_block};
 
-/// Pause between rounds of the channel query: it doubles from the first to the last.
+/// Backoff between rounds of the channel query; it doubles from the minimum to the maximum.
 const QUERY_BACKOFF_MIN: Duration = Duration::from_millis(50);
 const QUERY_BACKOFF_MAX: Duration = Duration::from_secs(4);
 
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_must_be_new_and_nobody_may_have_more() {
+    fn channel_is_new_if_majority_has_only_genesis() {
         for (endpoints, told, members, expected) in [
             (&[][..], &[][..], 1, true),
             (&[], &[None], 2, false),
@@ -345,7 +345,7 @@ mod tests {
         }
     }
 
-    /// Others that show these blocks 1.
+    /// A source whose orderers serve these hashes for block 1.
     struct Shows(Vec<Hash>);
 
     impl BlockSource for Shows {
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_became_of_a_channel_is_known_by_its_first_block_or_when_all_have_none() {
+    async fn removed_channel_status_follows_first_block_or_unanimous_absence() {
         let question = question(3, Some([7; 32]));
         let known = |is_known| Some(QueryResult::HasBlocks { is_known });
         for (told, shown, expected) in [
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_channel_is_not_new_as_soon_as_anybody_has_a_block_more() {
+    async fn channel_is_not_new_if_any_node_has_blocks() {
         let question = question(3, None);
         for (told, expected) in [
             (heights(&[], &[None, Some(0)]), None),
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_waited_for_is_named() {
+    fn wait_message_names_the_awaited_consenters() {
         let text = question(4, None).waits_for(&heights(&[1], &[Some(1), Some(0), None]));
         let expected = "Waiting for a majority of the consenters to say whether the channel still exists: o1:7050 has \
                         height 1, o2:7050 has no such channel, o3:7050 does not answer; heights by other addresses: [1]";

@@ -1,4 +1,4 @@
-//! Whole chains, three to a cluster, over real logs.
+//! Tests of complete chains in three-node clusters with real logs.
 
 mod world;
 
@@ -18,7 +18,7 @@ async fn submit(world: &World, id: u64, names: Vec<String>) -> Vec<Outcome> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_member_orders_and_goes_on_after_a_restart() {
+async fn single_member_orders_and_resumes_after_restart() {
     let world = World::started(1);
     for round in ["a", "b"] {
         let names = names(round, 25);
@@ -77,9 +77,9 @@ async fn a_member_that_was_down_catches_up_from_its_log_and_the_others() {
     assert_exactly_once(&world.blocks(follower), 330);
 }
 
-/// Its leader knows how far the one before has counted.
+/// The leader remembers the previous run's sequence numbers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chain_that_is_opened_again_in_one_process_counts_anew() {
+async fn reopened_chain_restarts_its_sequence_numbers() {
     let world = World::started(3);
     let follower = world.leader().await % 3 + 1;
     world.stop(follower).await;
@@ -98,7 +98,7 @@ async fn a_halt_hands_leadership_over() {
     let world = World::started(3);
     let leader = world.leader().await;
     submit(&world, leader, names("a", 10)).await;
-    world.converge(&[1, 2, 3], 2).await; // who has no log yet does not vote
+    world.converge(&[1, 2, 3], 2).await; // a member without a log does not vote
     world.stop(leader).await;
     let after = world.leader().await;
     assert_ne!(after, leader);
@@ -121,7 +121,7 @@ async fn a_leader_that_is_asked_to_transfer_leadership_follows_and_loses_nothing
     let outcomes = submit(&world, leader, names("b", 50)).await;
     assert!(outcomes.iter().all(Result::is_ok));
     assert_exactly_once(&world.blocks(leader), 100);
-    // Nobody else: it goes on in its place.
+    // Without other members, the node stays leader.
     let alone = World::started(1);
     let one = alone.leader().await;
     alone.chain(one).transfer_leadership();
@@ -130,7 +130,7 @@ async fn a_leader_that_is_asked_to_transfer_leadership_follows_and_loses_nothing
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_quorum_nothing_is_taken_in_for_longer_than_may_be() {
+async fn submissions_are_rejected_in_time_without_quorum() {
     let world = World::started(3);
     let leader = world.leader().await;
     submit(&world, leader, names("before", 10)).await;
@@ -176,7 +176,7 @@ async fn a_leader_that_is_cut_off_loses_nothing_it_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chain_tells_how_it_stands_and_how_it_ended() {
+async fn chain_reports_its_status_and_exit_reason() {
     let world = World::started(3);
     let leader = world.leader().await;
     let chain = world.chain(leader);

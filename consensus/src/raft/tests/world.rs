@@ -41,18 +41,18 @@ pub(super) struct World {
     nodes: Vec<Arc<Node>>,
 }
 
-/// One orderer: what survives its restart, and the chain that runs now.
+/// An orderer's durable state and its running chain.
 pub(super) struct Node {
     pub(super) ledger: Mutex<Vec<Block>>,
     chain: Mutex<Option<Arc<dyn Chain>>>,
 }
 
-/// Who is connected with whom.
+/// Connectivity between nodes.
 #[derive(Default)]
 pub(super) struct Net {
     chains: Mutex<BTreeMap<ConsenterId, Arc<dyn Chain>>>,
     cut: Mutex<BTreeSet<ConsenterId>>,
-    /// Who has taken back its heartbeats.
+    /// Nodes that have discarded their queued heartbeats.
     forgot: Mutex<BTreeSet<ConsenterId>>,
 }
 
@@ -91,7 +91,7 @@ impl World {
         self.folder.path().join(id.to_string())
     }
 
-    /// What makes the chains of a node over what it has on its disk.
+    /// Creates a node's consenter from its data on disk.
     pub(super) fn consenter(&self, id: u64) -> RaftConsenter {
         RaftConsenter::new(RaftNode {
             wal: SharedWal::new(Arc::new(open_log(&self.folder(id)))),
@@ -101,7 +101,7 @@ impl World {
         })
     }
 
-    /// Makes the chain of a node.
+    /// Creates the chain of a node.
     fn open(&self, consenter: &RaftConsenter, id: u64) -> Result<Arc<dyn Chain>, HandleChainError> {
         let metadata = {
             let ledger = self.node(id).ledger.lock().unwrap();
@@ -139,7 +139,7 @@ impl World {
         chain.halt().await;
         self.net.chains.lock().unwrap().remove(&ConsenterId(id));
         drop(chain);
-        // The tasks of the chain let go of the log a moment after the chain's end is known, mostly within this.
+        // The chain's tasks release the log shortly after the chain stops, usually within this time.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
@@ -247,7 +247,7 @@ impl Revalidate for Support {
     }
 }
 
-/// Blocks are signed by the ledger's side.
+/// Never called: the ledger signs blocks.
 impl Keys for Support {
     fn sign(&self, _message: &[u8]) -> Bytes {
         unreachable!("a raft chain does not ask for it")
@@ -375,7 +375,7 @@ impl ConsenterSupport for Support {
     }
 }
 
-/// One node's way to the others.
+/// A node's transport to the other nodes.
 struct Wires {
     id: ConsenterId,
     net: Arc<Net>,

@@ -10,7 +10,7 @@ use super::*;
 use crate::consenter::Members;
 use crate::testing::vector;
 
-/// 2027: the authorities of the vectors are valid, their `tls-expired` is not.
+/// A time in 2027, when the test vectors' CAs are valid and their `tls-expired` certificate is not.
 const NOW: Duration = Duration::from_hours(500_000);
 
 fn raft_three() -> Bundle {
@@ -67,7 +67,7 @@ fn consenter(host: &str, certificate: &str) -> Consenter {
 }
 
 #[test]
-fn what_changes_no_member_needs_nobody_alive() {
+fn update_without_member_change_needs_no_live_members() {
     let old = raft_three();
     let new = with_metadata(&old, |metadata| {
         metadata.consenters.reverse();
@@ -79,7 +79,7 @@ fn what_changes_no_member_needs_nobody_alive() {
 }
 
 #[test]
-fn one_may_come_while_a_quorum_of_the_new_set_is_alive() {
+fn adding_member_requires_live_quorum_of_new_set() {
     let old = raft_three();
     let new = with_metadata(&old, |metadata| metadata.consenters.push(fourth()));
     assert_eq!(judge(Some(&old), &new, &[1, 2, 3]), Ok(()));
@@ -139,7 +139,7 @@ fn metadata_may_not_be_emptied() {
 }
 
 #[test]
-fn an_expired_certificate_is_forgiven_to_those_who_have_it_already() {
+fn expired_certificate_is_tolerated_for_existing_members() {
     let expired = || consenter("o9.ord.vec.test", "crypto/extra/tls-expired/cert.pem");
     let old = raft_three();
     let new = with_metadata(&old, |metadata| metadata.consenters.push(expired()));
@@ -154,7 +154,7 @@ fn an_expired_certificate_is_forgiven_to_those_who_have_it_already() {
 }
 
 #[test]
-fn a_joined_config_is_refused_without_the_words_for_updates() {
+fn join_config_errors_omit_the_update_prefix() {
     let new = with_metadata(&raft_three(), |metadata| {
         metadata.options.as_mut().unwrap().heartbeat_tick = 10;
     });
@@ -165,7 +165,7 @@ fn a_joined_config_is_refused_without_the_words_for_updates() {
 }
 
 #[test]
-fn on_the_way_to_bft_endpoints_of_organisations_are_asked_for_in_the_words_tools_compare() {
+fn migration_to_bft_requires_organisation_endpoints() {
     let block = Block::decode(vector("blocks/raft-one-v2.block")).unwrap();
     let old = Bundle::from_block(&block).unwrap();
     let mut config = old.config().clone();
@@ -183,7 +183,7 @@ fn on_the_way_to_bft_endpoints_of_organisations_are_asked_for_in_the_words_tools
 }
 
 #[test]
-fn which_other_type_may_follow_is_left_to_the_maintenance_step() {
+fn next_consensus_type_is_left_to_maintenance_checks() {
     let old = raft_three();
     for kind in ["solo", "hesse", "BFT"] {
         let new = with_type(&old, |consensus| kind.clone_into(&mut consensus.r#type));

@@ -22,7 +22,7 @@ const SNAPSHOT_METADATA_BYTES_MAX: usize = 1 << 20;
 /// Terms and indexes of a running cluster stay far below; above, additions could overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
-/// Most terms ahead of ours. Terms count elections.
+/// Maximum number of terms by which a message may be ahead of this member.
 const TERM_JUMP_MAX: u64 = 1 << 32;
 
 /// Why a message is refused.
@@ -274,7 +274,7 @@ fn check_append(message: &raftpb::Message, node: &Node) -> CheckResult {
     Ok(())
 }
 
-/// `number` is that of the newest block before the entry, where it is known.
+/// `number` is the latest block number before the entry, if known.
 fn check_entry(entry: &raftpb::Entry, number: &mut Option<u64>) -> CheckResult {
     let index = entry.index;
     let data = entry.data.clone().unwrap_or_default();

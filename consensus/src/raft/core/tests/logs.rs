@@ -1,4 +1,4 @@
-//! Checkpoints, states taken over from a leader, lost logs, and ends.
+//! Tests of checkpoints, snapshot transfer, log loss and shutdown.
 
 use crate::support::WriteError;
 use crate::wal::Identity;
@@ -53,7 +53,7 @@ fn checkpoints(world: &World, id: u64) -> Vec<u64> {
 }
 
 #[test]
-fn blocks_one_by_one_lead_to_a_checkpoint_each_and_those_of_a_member_behind_to_one() {
+fn checkpoint_per_block_but_only_one_when_catching_up() {
     let mut world = three_that_keep_little();
     let leader = world.elect();
     let behind = world.follower();
@@ -70,7 +70,7 @@ fn blocks_one_by_one_lead_to_a_checkpoint_each_and_those_of_a_member_behind_to_o
 }
 
 #[test]
-fn a_follower_that_lacks_one_large_block_gets_it_and_no_state() {
+fn follower_missing_one_large_block_needs_no_snapshot() {
     let mut world = three_that_keep_little();
     let leader = world.elect();
     let behind = world.follower();
@@ -85,9 +85,9 @@ fn a_follower_that_lacks_one_large_block_gets_it_and_no_state() {
     assert!(taken_over < 5, "it took over the state at {taken_over}");
 }
 
-/// Else the log would begin with a block behind which it has no entries.
+/// Otherwise the log would start at a block that no entries follow.
 #[test]
-fn a_block_written_late_leads_to_no_checkpoint_over_a_leaders_state() {
+fn late_block_write_does_not_overwrite_leader_snapshot() {
     let mut world = three_that_keep_little();
     let leader = world.elect();
     let behind = world.follower();
@@ -113,7 +113,7 @@ fn a_block_written_late_leads_to_no_checkpoint_over_a_leaders_state() {
 }
 
 #[test]
-fn an_interval_that_is_raised_counts_from_the_block_that_raises_it() {
+fn raised_checkpoint_interval_applies_from_its_config_block() {
     let mut world = World::of(&[1]);
     world.snapshot_interval = 1;
     world.join(1, &[1]);
@@ -147,7 +147,7 @@ fn a_member_starts_from_its_checkpoint() {
 }
 
 #[test]
-fn a_member_far_behind_takes_the_leaders_state_and_pulls_the_blocks() {
+fn lagging_member_installs_snapshot_and_pulls_blocks() {
     let (mut world, behind) = far_behind();
     world.start(behind).unwrap();
     world.tick(5);
@@ -159,10 +159,10 @@ fn a_member_far_behind_takes_the_leaders_state_and_pulls_the_blocks() {
     world.assert_no_fork();
 }
 
-/// The leader is just started, and the only other one lacks entries that are not kept: nothing is committed before
-/// it has them.
+/// The leader has just restarted and its only follower lacks compacted entries, so nothing commits until the follower
+/// catches up.
 #[test]
-fn a_leader_that_was_started_anew_can_bring_others_to_its_state_at_once() {
+fn restarted_leader_can_send_snapshot_immediately() {
     let (mut world, behind) = far_behind();
     let leader = world.leader().unwrap();
     let other = 6 - leader - behind;
@@ -180,7 +180,7 @@ fn a_leader_that_was_started_anew_can_bring_others_to_its_state_at_once() {
 }
 
 #[test]
-fn a_ledger_that_lost_the_block_of_the_last_change_of_members_gets_it_again() {
+fn lost_membership_block_is_fetched_again() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, behind) = (world.leader().unwrap(), world.follower());
     let config = world.nodes[&behind].config.clone();
@@ -231,7 +231,7 @@ fn handed_before_a_state_is_taken_over(is_ordered: bool) -> (World, u64, u64) {
     if is_ordered {
         world.deliver();
     } else {
-        world.wire.clear(); // lost on its way
+        world.wire.clear(); // lost in transit
     }
     world.cut.extend([(leader, behind), (behind, leader)]);
     for count in 0..30 {
@@ -243,7 +243,7 @@ fn handed_before_a_state_is_taken_over(is_ordered: bool) -> (World, u64, u64) {
 }
 
 #[test]
-fn what_was_handed_before_a_state_was_taken_over_is_found_in_the_pulled_blocks() {
+fn forwarded_envelope_is_found_in_blocks_pulled_for_snapshot() {
     let (mut world, behind, ticket) = handed_before_a_state_is_taken_over(true);
     world.tick(5);
     assert!(world.core(behind).node.window().base().index > 3, "by its state");
@@ -256,7 +256,7 @@ fn what_was_handed_before_a_state_was_taken_over_is_found_in_the_pulled_blocks()
 }
 
 #[test]
-fn what_was_handed_is_found_although_its_block_came_before_the_state_that_stands_for_it() {
+fn forwarded_envelope_is_found_when_block_precedes_snapshot() {
     let mut world = three_that_keep_little();
     let leader = world.elect();
     let behind = world.follower();
@@ -282,7 +282,7 @@ fn what_was_handed_is_found_although_its_block_came_before_the_state_that_stands
 }
 
 #[test]
-fn what_no_leader_has_seen_is_handed_again_after_a_state_was_taken_over() {
+fn undelivered_envelope_is_forwarded_again_after_snapshot() {
     let (mut world, behind, ticket) = handed_before_a_state_is_taken_over(false);
     world.tick(4 * ELECTION);
     let told = world.told(behind, ticket).unwrap().unwrap();
@@ -293,7 +293,7 @@ fn what_no_leader_has_seen_is_handed_again_after_a_state_was_taken_over() {
 }
 
 #[test]
-fn a_log_without_entries_is_lost_and_stays_so() {
+fn log_without_entries_is_permanently_lost() {
     let mut world = World::running(&[1, 2, 3]);
     let lost = world.follower();
     world.crash(lost);
@@ -320,7 +320,7 @@ fn a_log_behind_the_ledger_is_lost() {
     world.start(lost).unwrap();
     world.run();
     let Some(Action::End(Ended::LostLog { reason })) = &world.nodes[&lost].ended else {
-        panic!("it takes part");
+        panic!("the member participates despite its lost log");
     };
     assert_eq!(
         reason,
@@ -329,7 +329,7 @@ fn a_log_behind_the_ledger_is_lost() {
 }
 
 #[test]
-fn a_member_on_a_copied_log_does_not_begin_until_somebody_vouches_for_it() {
+fn copied_log_blocks_startup_until_accepted() {
     let mut world = World::running(&[1, 2, 3]);
     let copied = world.follower();
     world.crash(copied);
@@ -348,7 +348,7 @@ fn a_member_on_a_copied_log_does_not_begin_until_somebody_vouches_for_it() {
 }
 
 #[test]
-fn what_an_old_copy_has_left_unordered_is_not_ordered_again_under_a_new_id() {
+fn saved_envelopes_of_copied_log_are_not_reordered() {
     for is_copied in [false, true] {
         let mut world = World::running(&[1, 2, 3]);
         let node = world.follower();
@@ -371,7 +371,7 @@ fn what_an_old_copy_has_left_unordered_is_not_ordered_again_under_a_new_id() {
 }
 
 #[test]
-fn a_leader_that_presumes_entries_shows_that_the_log_is_lost() {
+fn leader_commit_beyond_log_reveals_log_loss() {
     let mut world = World::running(&[1, 2, 3]);
     let lost = world.follower();
     world.submit(lost, "a");
@@ -381,7 +381,7 @@ fn a_leader_that_presumes_entries_shows_that_the_log_is_lost() {
     world.start(lost).unwrap();
     world.tick(1);
     let Some(Action::End(Ended::LostLog { reason })) = &world.nodes[&lost].ended else {
-        panic!("it takes part");
+        panic!("the member participates despite its lost log");
     };
     assert!(reason.starts_with("the leader presumes entry 5"), "{reason}");
     assert!(reason.ends_with("add it again"), "{reason}");
@@ -390,7 +390,7 @@ fn a_leader_that_presumes_entries_shows_that_the_log_is_lost() {
 }
 
 #[test]
-fn a_member_without_log_neither_votes_nor_campaigns_before_it_has_the_leaders() {
+fn member_without_log_neither_votes_nor_campaigns_until_synced() {
     let mut world = World::running(&[1, 2, 3]);
     world.submit(1, "a");
     world.tick(1);
@@ -419,7 +419,7 @@ fn a_member_without_log_neither_votes_nor_campaigns_before_it_has_the_leaders() 
 }
 
 #[test]
-fn a_member_that_was_never_told_what_is_committed_says_so_and_votes_after_the_next_block() {
+fn member_with_unknown_commit_votes_after_next_block() {
     let mut world = World::running(&[1, 2, 3]);
     let untold = world.follower();
     world.crash(untold);
@@ -463,7 +463,7 @@ fn a_log_of_a_former_id_is_dropped() {
 }
 
 #[test]
-fn a_halting_leader_orders_what_it_has_and_hands_over() {
+fn halting_leader_orders_pending_and_transfers_leadership() {
     let mut world = World::of(&[1, 2, 3]);
     world.batch = 10;
     for id in [1, 2, 3] {
@@ -483,7 +483,7 @@ fn a_halting_leader_orders_what_it_has_and_hands_over() {
 }
 
 #[test]
-fn a_halting_follower_waits_for_what_it_handed_over() {
+fn halting_follower_waits_for_forwarded_envelopes() {
     let mut world = World::running(&[1, 2, 3]);
     let follower = world.follower();
     let ticket = world.submit(follower, "a");
@@ -496,7 +496,7 @@ fn a_halting_follower_waits_for_what_it_handed_over() {
 }
 
 #[test]
-fn a_halting_lone_member_finishes_what_it_took_in() {
+fn halting_single_member_orders_accepted_envelopes() {
     let mut world = World::running(&[1]);
     world.nodes.get_mut(&1).unwrap().is_ledger_slow = true;
     let ticket = world.submit(1, "a");
@@ -549,7 +549,7 @@ fn a_block_that_does_not_link_to_the_ledger_is_a_fork() {
 }
 
 #[test]
-fn blocks_that_others_have_are_pulled_while_nobody_leads() {
+fn missing_blocks_are_pulled_while_leaderless() {
     let mut world = World::running(&[1, 2, 3]);
     let behind = world.follower();
     for other in [1, 2, 3] {
@@ -577,7 +577,7 @@ fn blocks_that_others_have_are_pulled_while_nobody_leads() {
 }
 
 #[test]
-fn a_member_comes_back_under_its_id_after_it_only_followed() {
+fn member_keeps_its_id_after_following() {
     let mut world = World::running(&[1, 2, 3]);
     let away = world.follower();
     world.submit(away, "a");
@@ -606,9 +606,9 @@ fn a_member_comes_back_under_its_id_after_it_only_followed() {
     );
 }
 
-/// Else its entries would be taken for those of the new id after a crash.
+/// Otherwise its entries would be attributed to the new id after a crash.
 #[test]
-fn the_log_of_a_former_id_goes_whole_with_the_first_write() {
+fn first_write_deletes_log_of_former_id() {
     let (mut world, behind) = far_behind();
     let node = world.leader().unwrap();
     world.crash(node);

@@ -27,7 +27,7 @@ fn a_member_is_added_and_catches_up() {
 }
 
 #[test]
-fn a_config_block_that_writes_the_consensus_type_carries_the_raft_index_before_it() {
+fn consensus_type_update_carries_previous_raft_index() {
     let mut world = World::running(&[1, 2, 3]);
     world.submit(1, "a");
     world.tick(1);
@@ -148,7 +148,7 @@ fn a_new_leader_finishes_a_change_of_members() {
 }
 
 #[test]
-fn what_the_config_made_invalid_is_dropped_and_its_owner_says_so() {
+fn invalidated_envelope_is_dropped_and_reported_by_owner() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.cut.insert((follower, leader));
@@ -167,9 +167,10 @@ fn what_the_config_made_invalid_is_dropped_and_its_owner_says_so() {
     assert_eq!(world.names(leader), [["config"]]);
 }
 
-/// Leader and owner need not agree on who is alive: what one of them drops, the other would wait for.
+/// The leader and the owner may disagree on member liveness. If one dropped the update, the other would keep waiting
+/// for it.
 #[test]
-fn an_update_that_was_taken_in_is_not_dropped_for_who_is_alive_when_the_config_has_moved_on() {
+fn revalidating_accepted_update_ignores_member_liveness() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, gone) = (world.leader().unwrap(), world.follower());
     let owner = 6 - leader - gone;
@@ -207,7 +208,7 @@ fn a_message_to_a_newer_id_ends_the_chain() {
 }
 
 #[test]
-fn the_one_that_stays_of_two_goes_on_though_the_other_has_left() {
+fn remaining_member_of_two_continues_alone() {
     let mut world = World::running(&[1, 2]);
     let stays = world.leader().unwrap();
     let gone = world.follower();
@@ -229,9 +230,9 @@ fn the_one_that_stays_of_two_goes_on_though_the_other_has_left() {
     assert_eq!(world.names(stays), [["config"], ["a"]]);
 }
 
-/// The log of the one that stays has no entry by which raft let the other one go.
+/// The remaining member's log has no entry that removes the other voter.
 #[test]
-fn whoever_reads_the_log_of_the_one_that_stays_of_two_counts_on_the_same_voters() {
+fn log_of_remaining_member_yields_consistent_voters() {
     let mut world = World::running(&[1, 2]);
     let (stays, gone) = (world.leader().unwrap(), world.follower());
     world.nodes.get_mut(&stays).unwrap().is_ledger_slow = true;
@@ -269,7 +270,7 @@ fn a_newcomer_that_makes_the_members_even_votes_before_it_has_the_log() {
 }
 
 #[test]
-fn a_replaced_certificate_is_still_taken_until_its_owner_could_learn_of_it() {
+fn old_certificate_is_accepted_during_grace_period() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let mut list = consenters(&[1, 2, 3]);
@@ -288,9 +289,9 @@ fn a_replaced_certificate_is_still_taken_until_its_owner_could_learn_of_it() {
     assert_eq!(certificate(&world), "renewed");
 }
 
-/// For a moment it leads and hears nobody: neither can it transfer leadership, nor has it lost its majority yet.
+/// The leader briefly hears from no peer: it cannot transfer leadership, but has not yet lost its quorum.
 #[test]
-fn a_leader_that_is_to_remove_itself_waits_for_somebody_to_hand_over_to() {
+fn leader_removing_itself_waits_for_a_successor() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let others: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
@@ -309,9 +310,9 @@ fn a_leader_that_is_to_remove_itself_waits_for_somebody_to_hand_over_to() {
     world.assert_no_fork();
 }
 
-/// All lost power between the config block and the change of raft's voters, and the removed one does not come back.
+/// All nodes lose power between the config block and the voter change, and the removed member never returns.
 #[test]
-fn the_majority_that_the_config_has_left_goes_on_though_raft_waits_for_a_removed_member() {
+fn new_majority_continues_without_removed_voter() {
     let mut world = World::running(&[1, 2, 3, 4]);
     let leader = world.leader().unwrap();
     let gone = world.follower();

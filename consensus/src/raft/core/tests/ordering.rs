@@ -17,7 +17,7 @@ fn a_block_reaches_every_ledger_with_the_same_metadata() {
 }
 
 #[test]
-fn what_a_follower_took_in_is_ordered_by_the_leader() {
+fn follower_submission_is_ordered_by_leader() {
     let mut world = World::running(&[1, 2, 3]);
     let follower = world.follower();
     let tickets: Vec<_> = ["a", "b", "c"].map(|name| world.submit(follower, name)).into();
@@ -29,7 +29,7 @@ fn what_a_follower_took_in_is_ordered_by_the_leader() {
 }
 
 #[test]
-fn a_restarted_member_goes_on_where_it_stopped() {
+fn restarted_member_resumes_where_it_stopped() {
     let mut world = World::running(&[1, 2, 3]);
     for name in ["a", "b", "c"] {
         world.submit(1, name);
@@ -48,7 +48,7 @@ fn a_restarted_member_goes_on_where_it_stopped() {
 }
 
 #[test]
-fn all_members_killed_at_once_go_on() {
+fn cluster_recovers_after_all_members_crash() {
     let mut world = World::running(&[1, 2, 3]);
     world.submit(1, "a");
     world.tick(1);
@@ -65,7 +65,7 @@ fn all_members_killed_at_once_go_on() {
 }
 
 #[test]
-fn what_was_taken_in_survives_the_leader() {
+fn accepted_envelope_survives_leader_failure() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.cut.insert((follower, leader));
@@ -82,7 +82,7 @@ fn what_was_taken_in_survives_the_leader() {
 }
 
 #[test]
-fn a_leader_that_stops_leading_hands_its_own_to_the_next() {
+fn deposed_leader_forwards_its_envelopes_to_successor() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     for other in [1, 2, 3] {
@@ -99,7 +99,7 @@ fn a_leader_that_stops_leading_hands_its_own_to_the_next() {
 }
 
 #[test]
-fn nothing_is_ordered_twice_when_a_stream_is_made_anew() {
+fn reopened_stream_causes_no_duplicates() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     for name in ["a", "b", "c"] {
@@ -111,7 +111,7 @@ fn nothing_is_ordered_twice_when_a_stream_is_made_anew() {
 }
 
 #[test]
-fn what_a_broken_stream_lost_is_handed_again() {
+fn envelopes_lost_with_stream_are_resent() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let tickets = ["a", "b"].map(|name| {
@@ -131,7 +131,7 @@ fn what_a_broken_stream_lost_is_handed_again() {
 }
 
 #[test]
-fn no_message_is_sent_before_what_it_hangs_on_is_durable() {
+fn messages_wait_for_their_writes_to_be_durable() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let [slow, fast] = [1, 2, 3]
@@ -174,7 +174,7 @@ fn a_leader_commits_with_the_others_while_its_own_disk_is_slow() {
 }
 
 #[test]
-fn only_a_member_among_others_lags_while_its_ledger_writes() {
+fn slow_ledger_counts_as_lag_only_in_a_cluster() {
     for (names, lag) in [(&[1][..], 0), (&[1, 2, 3], 1)] {
         let mut world = World::running(names);
         let leader = world.leader().unwrap();
@@ -187,7 +187,7 @@ fn only_a_member_among_others_lags_while_its_ledger_writes() {
 }
 
 #[test]
-fn the_timer_cuts_what_waits() {
+fn batch_timer_cuts_pending_envelopes() {
     let mut world = World::of(&[1]);
     world.batch = 10;
     world.nodes.clear();
@@ -202,7 +202,7 @@ fn the_timer_cuts_what_waits() {
 }
 
 #[test]
-fn an_idle_leader_that_is_told_so_cuts_at_once_and_gathers_while_a_block_is_in_flight() {
+fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
     let mut world = World::of(&[1, 2, 3]);
     (world.batch, world.cut_when_idle) = (3, true);
     world.start_all();
@@ -217,7 +217,7 @@ fn an_idle_leader_that_is_told_so_cuts_at_once_and_gathers_while_a_block_is_in_f
 }
 
 #[test]
-fn no_more_blocks_are_proposed_than_may_be_uncommitted() {
+fn proposals_respect_in_flight_block_limit() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     for other in [1, 2, 3] {
@@ -235,7 +235,7 @@ fn no_more_blocks_are_proposed_than_may_be_uncommitted() {
 }
 
 #[test]
-fn marks_of_other_terms_doubled_and_early_ones_are_dropped() {
+fn stale_duplicate_and_early_marks_are_dropped() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let term = world.core(leader).status().term;
@@ -252,9 +252,10 @@ fn marks_of_other_terms_doubled_and_early_ones_are_dropped() {
     assert_eq!(world.names(follower), [["first"], ["second"]]);
 }
 
-/// It was taken off the list and put back, and has not heard of it. Once it has, it forwards again what is in no block.
+/// The sender was removed and added again, but does not know yet. Once it does, it forwards its unordered envelopes
+/// again.
 #[test]
-fn nothing_is_taken_from_a_sender_that_does_not_know_its_own_id() {
+fn envelopes_with_stale_sender_id_are_ignored() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let term = world.core(leader).status().term;
@@ -285,7 +286,7 @@ fn a_dropped_envelope_leaves_no_hole_in_the_numbers() {
 }
 
 #[test]
-fn an_envelope_is_not_found_in_a_block_from_before_it_was_handed() {
+fn envelope_does_not_match_block_from_before_forwarding() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.submit(leader, "a");
@@ -296,7 +297,7 @@ fn an_envelope_is_not_found_in_a_block_from_before_it_was_handed() {
 }
 
 #[test]
-fn equal_envelopes_are_told_their_blocks_the_oldest_first() {
+fn identical_envelopes_resolve_oldest_first() {
     let mut world = World::running(&[1, 2, 3]);
     let follower = world.follower();
     let tickets = ["same", "same"].map(|name| world.submit(follower, name));
@@ -307,7 +308,7 @@ fn equal_envelopes_are_told_their_blocks_the_oldest_first() {
 }
 
 #[test]
-fn what_no_leader_took_for_a_minute_is_given_up() {
+fn envelope_expires_after_a_minute_without_leader() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     for other in [1, 2, 3] {
@@ -323,10 +324,10 @@ fn what_no_leader_took_for_a_minute_is_given_up() {
     );
 }
 
-/// Two nodes are given equal envelopes. What one sees in a block need not have come from it, so the leader must not wait
-/// for that number.
+/// Two nodes receive identical envelopes. A node may find the other node's copy in a block, so the leader must not wait
+/// for that sequence number.
 #[test]
-fn a_leader_is_told_which_numbers_it_need_not_wait_for() {
+fn leader_is_notified_of_skipped_sequence_numbers() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, sender) = (world.leader().unwrap(), world.follower());
     world.cut.insert((sender, leader));
@@ -344,7 +345,7 @@ fn a_leader_is_told_which_numbers_it_need_not_wait_for() {
 }
 
 #[test]
-fn less_waits_where_nobody_else_has_to_agree() {
+fn single_member_has_lower_pending_limit() {
     let taken_in = |members: &[u64]| {
         let mut world = World::running(members);
         let leader = world.leader().unwrap();
@@ -360,7 +361,7 @@ fn less_waits_where_nobody_else_has_to_agree() {
 }
 
 #[test]
-fn a_lone_member_with_a_slow_ledger_soon_takes_nothing_more() {
+fn single_member_with_slow_ledger_applies_backpressure() {
     let mut world = World::running(&[1]);
     world.nodes.get_mut(&1).unwrap().is_ledger_slow = true;
     let mut count = 0;

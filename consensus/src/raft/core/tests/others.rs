@@ -1,9 +1,10 @@
-//! Members that run other software: they forget what they forward, and order what they are sent again twice.
+//! Tests with members of other implementations, which do not retain forwarded envelopes and do not deduplicate resent
+//! ones.
 
 use super::*;
 
 #[test]
-fn envelopes_of_other_software_are_taken_without_a_mark() {
+fn unmarked_envelopes_of_other_implementations_are_accepted() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.forward((follower, leader), "foreign", None);
@@ -11,9 +12,9 @@ fn envelopes_of_other_software_are_taken_without_a_mark() {
     assert_eq!(world.names(follower), [["foreign"]]);
 }
 
-/// Other software has forgotten it: whoever has it must bring it to the next leader.
+/// The sender keeps no copy, so the receiver must forward the envelope to the next leader.
 #[test]
-fn what_other_software_forwarded_survives_the_leader_that_steps_down() {
+fn unmarked_envelope_survives_leader_stepping_down() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.cut_off(leader);
@@ -31,7 +32,7 @@ fn what_other_software_forwarded_survives_the_leader_that_steps_down() {
 }
 
 #[test]
-fn an_update_that_takes_the_leader_off_the_list_is_ordered_although_other_software_forwarded_it() {
+fn unmarked_update_removing_the_leader_is_ordered() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
@@ -47,7 +48,7 @@ fn an_update_that_takes_the_leader_off_the_list_is_ordered_although_other_softwa
     assert_eq!(world.nodes[&leader].ended, Some(Action::End(Ended::NotMember)));
 }
 
-/// A leader that waits for more envelopes before it cuts a block, and one that follows it.
+/// Returns a cluster with a batch size of ten, its leader and a follower.
 fn waiting() -> (World, u64, u64) {
     let mut world = World::of(&[1, 2, 3]);
     world.batch = 10;
@@ -57,7 +58,7 @@ fn waiting() -> (World, u64, u64) {
     (world, leader, follower)
 }
 
-/// How many envelopes a node has sent that did not arrive yet.
+/// Counts a node's forwarded envelopes that are still in flight.
 fn on_their_way(world: &World, from: u64) -> usize {
     let sent = |(sender, _, kind, _): &&(u64, u64, MessageKind, ClusterMessage)| {
         *sender == from && *kind == MessageKind::Submit
@@ -66,7 +67,7 @@ fn on_their_way(world: &World, from: u64) -> usize {
 }
 
 #[test]
-fn what_is_in_no_block_for_long_is_handed_again_to_our_own_software_alone() {
+fn overdue_envelopes_are_resent_only_if_leader_supports_marks() {
     for (takes_marks, is_forwarded_again) in [(true, true), (false, false)] {
         let (mut world, leader, follower) = waiting();
         world.open_stream(follower, leader, takes_marks);
@@ -84,7 +85,7 @@ fn what_is_in_no_block_for_long_is_handed_again_to_our_own_software_alone() {
 }
 
 #[test]
-fn other_software_is_handed_again_what_never_left_this_node() {
+fn unsent_envelopes_are_retried_without_mark_support() {
     let (mut world, leader, follower) = waiting();
     world.open_stream(follower, leader, false);
     for name in ["here", "gone"] {
@@ -100,9 +101,9 @@ fn other_software_is_handed_again_what_never_left_this_node() {
     assert_eq!(on_their_way(&world, follower), 1, "now it has left");
 }
 
-/// What it had may be ordered twice then, rather than be lost.
+/// Envelopes may then be ordered twice, which is preferable to losing them.
 #[test]
-fn the_next_leader_is_handed_what_one_of_other_software_had() {
+fn envelopes_sent_to_foreign_leader_are_resent_to_successor() {
     let (mut world, leader, follower) = waiting();
     world.open_stream(follower, leader, false);
     let ticket = world.submit(follower, "a");

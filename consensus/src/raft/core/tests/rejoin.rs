@@ -28,7 +28,7 @@ fn order_everywhere(world: &mut World, name: &str) {
 }
 
 #[test]
-fn a_member_that_removed_the_channel_goes_on_with_its_log() {
+fn rejoined_member_resumes_its_log() {
     for is_leader in [false, true] {
         let mut world = ordered();
         let node = if is_leader {
@@ -44,7 +44,7 @@ fn a_member_that_removed_the_channel_goes_on_with_its_log() {
         assert_eq!(world.nodes[&node].log.retired, None);
         order_everywhere(&mut world, "after");
         assert_eq!(world.nodes[&node].ledger.len(), 1 + 12 + 3);
-        // It counts: with one of the others it is a majority.
+        // The member votes, and forms a majority with one other member.
         let gone = (1..=3).find(|id| *id != node).unwrap();
         world.crash(gone);
         let leader = world.elect();
@@ -53,9 +53,9 @@ fn a_member_that_removed_the_channel_goes_on_with_its_log() {
     }
 }
 
-/// What it confirmed may be committed by others on the strength of that.
+/// Other members may have committed entries based on its acknowledgement.
 #[test]
-fn what_a_member_confirmed_before_it_removed_the_channel_is_not_lost() {
+fn acknowledged_entries_survive_channel_removal() {
     let mut world = ordered();
     let leader = world.leader().unwrap();
     let node = world.follower();
@@ -79,12 +79,12 @@ fn what_a_member_confirmed_before_it_removed_the_channel_is_not_lost() {
 }
 
 #[test]
-fn while_it_is_not_known_what_became_of_the_channel_nothing_is_said() {
+fn member_stays_silent_while_channel_status_is_unknown() {
     let mut world = ordered();
     let node = world.follower();
     world.remove(node);
     for other in (1..=3).filter(|id| *id != node) {
-        world.cut.insert((other, node)); // it hears nobody
+        world.cut.insert((other, node)); // the node receives no messages
     }
     world.start(node).unwrap();
     world.wire.clear();
@@ -133,7 +133,7 @@ fn raft_heartbeat(from: u64, to: u64, term: u64, commit: u64) -> ClusterMessage 
 }
 
 #[test]
-fn a_channel_removed_from_all_begins_anew() {
+fn channel_removed_from_all_nodes_starts_fresh() {
     let mut world = ordered();
     let terms: Vec<_> = [1, 2, 3].map(|id| world.core(id).status().term).to_vec();
     for _ in 0..3 {
@@ -156,12 +156,12 @@ fn a_channel_removed_from_all_begins_anew() {
 }
 
 #[test]
-fn who_comes_last_to_a_channel_made_anew_drops_its_log() {
+fn last_member_of_recreated_channel_drops_its_log() {
     let mut world = ordered();
     for id in [1, 2, 3] {
         world.remove(id);
     }
-    // The third can be asked, and says that it has no block, but begins only when the others have gone on.
+    // The third member reports that it has no blocks, but starts only after the others have made progress.
     world.start(3).unwrap();
     world.nodes.get_mut(&3).unwrap().asks_about = None;
     world.start(1).unwrap();
@@ -194,7 +194,7 @@ fn a_majority_that_removed_the_channel_waits_for_the_blocks() {
 }
 
 #[test]
-fn another_genesis_block_owes_nothing_to_the_former_channel() {
+fn different_genesis_block_ignores_former_log() {
     let mut world = ordered();
     let other = World::running(&[1, 2, 3]);
     for id in [1, 2, 3] {
@@ -209,7 +209,7 @@ fn another_genesis_block_owes_nothing_to_the_former_channel() {
     assert_eq!(world.names(1).len(), 3);
 }
 
-/// It was removed from the members and added again, so the genesis block gives it an id that it had once.
+/// The node was removed and added again, so the genesis block assigns it a former id.
 #[test]
 fn a_log_of_a_later_id_is_kept_until_the_blocks_give_that_id() {
     let mut world = ordered();
@@ -227,7 +227,7 @@ fn a_log_of_a_later_id_is_kept_until_the_blocks_give_that_id() {
 }
 
 #[test]
-fn a_log_that_was_lost_is_lost_when_the_channel_comes_back() {
+fn lost_log_stays_lost_after_rejoin() {
     let mut world = ordered();
     let node = world.follower();
     world.remove(node);

@@ -1,17 +1,17 @@
-//! What a member leaves that is told to end, and how its next run goes on with it.
+//! Tests that pending envelopes are saved at shutdown and restored by the next run.
 
 use super::configs::*;
 use super::world::*;
 use crate::wal::SavedEnvelopes;
 
-/// Three members; who leads, and one that follows.
+/// Returns a three-member cluster, its leader and a follower.
 fn three() -> (World, u64, u64) {
     let world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     (world, leader, follower)
 }
 
-/// The same; the one that follows has left an envelope of that name, which nobody else knows.
+/// Like `three`, but the follower has saved an envelope that no other member has seen.
 fn left(name: &str) -> (World, u64, u64) {
     let (mut world, leader, follower) = three();
     world.cut_off(follower);
@@ -21,7 +21,7 @@ fn left(name: &str) -> (World, u64, u64) {
     (world, leader, follower)
 }
 
-/// The member ends, and starts again where everybody hears it.
+/// Stops the member and restarts it with full connectivity.
 fn end_and_start(world: &mut World, id: u64) -> usize {
     let left = world.leave(id);
     world.cut.clear();
@@ -30,7 +30,7 @@ fn end_and_start(world: &mut World, id: u64) -> usize {
 }
 
 #[test]
-fn what_never_reached_the_leader_is_ordered_after_the_next_start() {
+fn undelivered_envelope_is_ordered_after_restart() {
     let (mut world, leader, follower) = three();
     world.cut_off(follower);
     world.submit(follower, "a");
@@ -49,12 +49,12 @@ fn what_never_reached_the_leader_is_ordered_after_the_next_start() {
 }
 
 #[test]
-fn what_the_leader_of_the_same_term_has_is_not_ordered_twice() {
+fn envelope_delivered_in_same_term_is_not_duplicated() {
     let (mut world, leader, follower) = three();
     world.submit(follower, "before");
     world.tick(2);
     world.submit(follower, "a");
-    while world.deliver() {} // it arrives, and its block does not come back
+    while world.deliver() {} // the envelope arrives, but the follower does not receive its block
     world.cut_off(follower);
     world.run();
     assert_eq!(world.names(leader), [["before"], ["a"]]);
@@ -68,7 +68,7 @@ fn what_the_leader_of_the_same_term_has_is_not_ordered_twice() {
 }
 
 #[test]
-fn equal_envelopes_that_were_left_are_counted() {
+fn identical_saved_envelopes_are_counted_separately() {
     let (mut world, leader, follower) = three();
     world.submit(follower, "a");
     while world.deliver() {}
@@ -81,7 +81,7 @@ fn equal_envelopes_that_were_left_are_counted() {
 }
 
 #[test]
-fn a_leader_that_nobody_hears_leaves_its_own_and_another_may_order_them() {
+fn isolated_leader_saves_envelopes_for_next_leader() {
     let (mut world, leader, follower) = three();
     world.submit(leader, "a");
     world.tick(1);
@@ -100,7 +100,7 @@ fn a_leader_that_nobody_hears_leaves_its_own_and_another_may_order_them() {
 }
 
 #[test]
-fn an_envelope_in_blocks_that_came_while_the_member_was_away_is_found_in_them() {
+fn saved_envelope_is_found_in_missed_blocks() {
     let (mut world, leader, follower) = three();
     world.submit(follower, "a");
     while world.deliver() {}
@@ -111,7 +111,7 @@ fn an_envelope_in_blocks_that_came_while_the_member_was_away_is_found_in_them() 
     let node = world.nodes.get_mut(&follower).unwrap();
     node.ledger = ledger;
     let identity = node.log.identity.clone().and_then(crate::wal::Identity::followed);
-    node.log.identity = identity; // as whoever pulls without the log does
+    node.log.identity = identity; // as a follower does when it pulls blocks without the log
     world.cut.clear();
     world.start(follower).unwrap();
     world.tick(3 * ELECTION);
@@ -121,10 +121,10 @@ fn an_envelope_in_blocks_that_came_while_the_member_was_away_is_found_in_them() 
 }
 
 #[test]
-fn what_was_left_waits_for_a_leader_as_long_as_that_takes() {
+fn saved_envelopes_wait_indefinitely_for_a_leader() {
     let (mut world, leader, follower) = left("a");
     world.start(follower).unwrap();
-    world.tick(1_000); // 100 s, the others are not heard
+    world.tick(1_000); // 100 s without messages from other members
     assert_eq!(world.core(follower).load().pending, 1);
     world.cut.clear();
     world.elect();
@@ -133,7 +133,7 @@ fn what_was_left_waits_for_a_leader_as_long_as_that_takes() {
 }
 
 #[test]
-fn it_is_left_again_by_a_run_that_could_not_order_it_either() {
+fn unordered_restored_envelopes_are_saved_again() {
     let (mut world, leader, follower) = left("a");
     for _ in 0..2 {
         world.start(follower).unwrap();
@@ -148,14 +148,14 @@ fn it_is_left_again_by_a_run_that_could_not_order_it_either() {
 }
 
 #[test]
-fn nothing_that_was_left_is_handed_before_its_record_is_gone() {
+fn saved_envelopes_are_forwarded_only_after_record_is_cleared() {
     let (mut world, leader, follower) = left("a");
     world.cut.clear();
     world.nodes.get_mut(&follower).unwrap().is_log_slow = true;
     world.start(follower).unwrap();
     world.tick(ELECTION);
     assert_eq!(world.names(leader), [[""; 0]; 0]);
-    world.crash(follower); // it is taken up by the next run
+    world.crash(follower); // the next run restores the envelope
     world.nodes.get_mut(&follower).unwrap().is_log_slow = false;
     world.start(follower).unwrap();
     world.tick(3 * ELECTION);
@@ -163,7 +163,7 @@ fn nothing_that_was_left_is_handed_before_its_record_is_gone() {
 }
 
 #[test]
-fn what_is_not_valid_any_more_is_dropped_and_told() {
+fn invalid_saved_envelope_is_dropped_and_reported() {
     let (mut world, leader, follower) = left("bad");
     world.cut.clear();
     world.reconfigure(leader, consenters(&[1, 2, 3]), "same");
@@ -177,12 +177,12 @@ fn what_is_not_valid_any_more_is_dropped_and_told() {
     assert_eq!(world.names(leader), [["config"], ["good"]]);
 }
 
-/// A follower is taken off the list while one envelope of it is in a block that it has not seen, and another is nowhere;
-/// then it is put back, as node 4. Who leads.
+/// Removes a follower that has one envelope in an unseen block and one undelivered envelope, then adds it again as
+/// node 4. Also returns the leader.
 fn put_back() -> (World, u64) {
     let (mut world, leader, gone) = three();
     world.submit(gone, "ordered");
-    while world.deliver() {} // it arrives, and its block does not come back
+    while world.deliver() {} // the envelope arrives, but the follower does not receive its block
     world.cut_off(gone);
     world.submit(gone, "nowhere");
     world.run();
@@ -202,7 +202,7 @@ fn put_back() -> (World, u64) {
 }
 
 #[test]
-fn a_node_that_is_put_back_on_the_list_goes_on_under_its_new_id() {
+fn readded_node_resumes_envelopes_under_new_id() {
     let (mut world, leader) = put_back();
     world.start(4).unwrap();
     world.submit(4, "new");
@@ -235,7 +235,7 @@ fn saved_envelopes_are_given_up_if_blocks_are_pruned() {
 
 /// The log may be an old copy, whose envelopes were ordered long ago.
 #[test]
-fn what_a_damaged_log_says_was_left_is_dropped_and_told() {
+fn saved_envelopes_of_corrupt_log_are_dropped_and_reported() {
     let (mut world, _, follower) = left("a");
     let log = &mut world.nodes.get_mut(&follower).unwrap().log;
     log.hard_state.commit = 1_000;
@@ -250,7 +250,7 @@ fn what_a_damaged_log_says_was_left_is_dropped_and_told() {
 }
 
 #[test]
-fn the_log_of_a_removed_channel_leaves_nothing() {
+fn removed_channel_keeps_no_saved_envelopes() {
     let (mut world, _, follower) = left("a");
     world.remove(follower);
     assert_eq!(world.nodes[&follower].log.saved, SavedEnvelopes::default());

@@ -1,11 +1,11 @@
-//! Faults that seeds of the simulation have found, each as a story of its own.
+//! Regression tests for bugs found by the simulation.
 
 use raft::Storage as _;
 
 use super::*;
 use crate::raft::node::window::block_number;
 
-/// Whatever a member would give to others as its state names the newest block at or before its entry.
+/// Asserts that the member's snapshot contains the latest block at or before the snapshot's entry.
 fn assert_offers_a_true_state(world: &World, id: u64) {
     let window = world.core(id).node.window();
     let state = window.snapshot(0, 0).unwrap();
@@ -19,7 +19,7 @@ fn assert_offers_a_true_state(world: &World, id: u64) {
 }
 
 #[test]
-fn a_ledger_that_is_ahead_of_the_log_does_not_get_into_the_state_for_others() {
+fn snapshot_excludes_blocks_ahead_of_the_log() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, behind) = (world.leader().unwrap(), world.follower());
     world.order_large(leader, "a", 100);
@@ -45,7 +45,7 @@ fn a_ledger_that_is_ahead_of_the_log_does_not_get_into_the_state_for_others() {
     }
 }
 
-/// The last block was written by nobody else yet, and the log of the one who wrote it is the longer one.
+/// Only one member has written the last block, and it has the longer log.
 #[test]
 fn a_block_that_only_the_removed_ledger_had_is_not_waited_for() {
     let mut world = World::running(&[1, 2]);
@@ -71,9 +71,9 @@ fn a_block_that_only_the_removed_ledger_had_is_not_waited_for() {
     }
 }
 
-/// Each update takes off the member that has it: whoever leads gives way to the other one.
+/// Each update removes the member that received it, so each leader transfers leadership to the other.
 #[test]
-fn two_members_that_are_both_to_go_do_not_hand_over_without_end() {
+fn competing_self_removals_do_not_transfer_leadership_forever() {
     let mut world = World::running(&[1, 2]);
     let tickets = [1, 2].map(|id| {
         let stays = consenters(&[3 - id]);

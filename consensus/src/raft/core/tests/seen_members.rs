@@ -15,13 +15,13 @@ fn without_the_last(members: u64) -> World {
     world
 }
 
-/// A node that has the genesis block, and nothing else any more.
+/// Resets a node to only the genesis block.
 fn wipe(world: &mut World, id: u64) {
     world.crash(id);
     world.join(id, &[1, 2, 3]);
 }
 
-/// A leader is there within two election timeouts, and orders what `id` takes in.
+/// Asserts that a leader is elected within two election timeouts and orders an envelope submitted to `id`.
 fn assert_orders_soon(world: &mut World, id: u64) {
     world.tick(2 * ELECTION);
     assert!(world.leader().is_some(), "{:?}", world.core(id).status());
@@ -33,7 +33,7 @@ fn assert_orders_soon(world: &mut World, id: u64) {
 }
 
 #[test]
-fn a_member_that_comes_for_the_first_time_helps_to_elect() {
+fn first_time_member_helps_elect_leader() {
     for (members, gone) in [(3, &[1][..]), (3, &[2]), (4, &[2]), (5, &[1, 2]), (5, &[2, 3])] {
         let mut world = without_the_last(members);
         for gone in gone {
@@ -49,7 +49,7 @@ fn a_member_that_comes_for_the_first_time_helps_to_elect() {
 }
 
 #[test]
-fn a_member_that_comes_for_the_first_time_helps_one_that_was_restarted() {
+fn first_time_member_helps_elect_restarted_member() {
     for stays in [1, 2] {
         let mut world = without_the_last(3);
         world.crash(1);
@@ -61,7 +61,7 @@ fn a_member_that_comes_for_the_first_time_helps_one_that_was_restarted() {
 }
 
 #[test]
-fn a_member_that_was_added_and_not_started_before_the_leader_went_helps_to_elect() {
+fn member_first_started_after_leader_loss_helps_elect() {
     let mut world = World::running(&[1, 2]);
     world.reconfigure(1, consenters(&[1, 2, 3]), "add 3");
     world.tick(2 * ELECTION);
@@ -75,7 +75,7 @@ fn a_member_that_was_added_and_not_started_before_the_leader_went_helps_to_elect
 
 /// Raft has four voters and needs three of them, while the config has three members.
 #[test]
-fn a_newcomer_helps_to_elect_while_raft_has_not_let_a_removed_member_go() {
+fn new_member_votes_while_removed_voter_remains() {
     let mut world = World::running(&[1, 2, 3]);
     world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(2 * ELECTION);
@@ -94,9 +94,9 @@ fn a_newcomer_helps_to_elect_while_raft_has_not_let_a_removed_member_go() {
     assert_orders_soon(&mut world, 4);
 }
 
-/// It says how it would vote while it knows of four members, and is needed when it knows that there are three.
+/// The member answers a pre-vote while it knows of four members, and its vote is needed once it knows of three.
 #[test]
-fn a_newcomer_that_was_only_asked_how_it_would_vote_is_still_known_as_new() {
+fn pre_vote_response_keeps_member_new() {
     let mut world = World::running(&[1, 2, 3]);
     world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(2 * ELECTION);
@@ -130,9 +130,9 @@ fn a_newcomer_that_was_only_asked_how_it_would_vote_is_still_known_as_new() {
     assert_orders_soon(&mut world, 4);
 }
 
-/// Or its log would seem to have lost what the ledger had before there was one.
+/// Otherwise its log would appear to have lost blocks that the ledger had before the log existed.
 #[test]
-fn a_newcomer_counts_from_what_its_ledger_has_where_the_leader_knows_of_less() {
+fn new_member_uses_ledger_index_above_leader_commit() {
     let mut world = World::running(&[1, 2]);
     let leader = world.leader().unwrap();
     for name in ["a", "b"] {
@@ -162,11 +162,11 @@ fn a_newcomer_counts_from_what_its_ledger_has_where_the_leader_knows_of_less() {
 }
 
 #[test]
-fn a_member_that_a_new_leader_adds_at_once_is_known_as_new() {
+fn member_added_immediately_by_new_leader_counts_as_new() {
     let mut world = World::running(&[1, 2]);
     for id in [1, 2] {
         world.crash(id);
-        // An older program led before.
+        // The previous leader ran an older version.
         world.nodes.get_mut(&id).unwrap().log.taken_part = TakenPart::default();
         world.start(id).unwrap();
     }
@@ -208,7 +208,7 @@ fn a_newcomer_votes_for_the_next_leader_although_it_has_not_caught_up_with_the_f
 }
 
 #[test]
-fn a_member_that_lost_everything_gets_no_leader_elected_and_says_what_to_do() {
+fn wiped_member_refuses_vote_and_reports_remedy() {
     let mut world = World::running(&[1, 2, 3]);
     world.submit(1, "a");
     world.tick(2 * ELECTION);
@@ -252,7 +252,8 @@ fn wiped_member_cannot_undo_committed_block() {
     world.order_large(wiped, "a", 100_000);
     world.tick(2);
 
-    // The leader commits block 2 with `holder`, and tells its client. It loses its disk before it tells `holder`.
+    // The leader commits block 2 with `holder` and acknowledges it to the client, then loses its disk before notifying
+    // `holder`.
     let ticket = world.submit_as(wiped, crate::testing::normal("acknowledged", 100_000, 0));
     while world.sync(wiped) {}
     while world.deliver() {}
@@ -299,9 +300,9 @@ fn wiped_member_cannot_undo_committed_block() {
     }
 }
 
-/// 7f6f75e keeps no such record, and goes on in later terms.
+/// Version 7f6f75e does not keep this record, but advances the term.
 #[test]
-fn a_candidate_that_does_not_know_who_took_part_claims_nothing() {
+fn candidate_without_participant_record_claims_no_new_members() {
     for forgets in [
         |log: &mut LogState| log.taken_part = TakenPart::default(),
         |log: &mut LogState| log.hard_state.term += 1,
@@ -317,9 +318,9 @@ fn a_candidate_that_does_not_know_who_took_part_claims_nothing() {
     }
 }
 
-/// What the wiped member helped to commit is on one of the others alone.
+/// Only one other member has the entry that the wiped member helped to commit.
 #[test]
-fn one_that_was_away_is_not_elected_by_a_wiped_member_it_never_knew_while_another_is_up() {
+fn wiped_member_does_not_elect_absent_member_while_another_runs() {
     for away in [1, 2] {
         let mut world = without_the_last(3);
         let stays = 3 - away;
@@ -383,7 +384,7 @@ fn wiped_member_ignores_genesis_member_count() {
 }
 
 #[test]
-fn ids_that_were_seen_outlive_a_restart_and_a_flood_ends_in_knowing_nothing() {
+fn seen_ids_survive_restart_and_reset_on_overflow() {
     let mut world = World::running(&[1, 2, 3]);
     world.tick(2 * ELECTION);
     for id in [1, 2, 3] {

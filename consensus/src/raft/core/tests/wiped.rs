@@ -75,7 +75,7 @@ fn log_of_later_id_survives_catching_up() {
     assert_eq!(world.nodes[&3].log, log);
 }
 
-/// A heartbeat of `from`, which calls itself `claimed`.
+/// Delivers a heartbeat from `from` with the sender id `claimed`.
 fn heartbeat_as(world: &mut World, (from, claimed): (u64, u64), to: u64) {
     let mut heartbeat = protos::wire::raftpb::Message {
         from: claimed,

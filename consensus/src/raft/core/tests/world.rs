@@ -1,4 +1,5 @@
-//! Cores with logs and ledgers in memory and a wire between them. Nothing is random, nothing waits unless told to.
+//! A deterministic test cluster of cores with in-memory logs, ledgers and network. Operations are delayed only on
+//! request.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -28,10 +29,10 @@ pub(super) use crate::wal::{LogState, TakenPart};
 
 /// Ticks of an election timeout.
 pub(super) const ELECTION: u64 = 10;
-/// Without a leader for so long, a member asks whether it was removed.
+/// Leaderless time after which a member checks whether it was removed.
 const SUSPICION: Duration = Duration::from_mins(10);
 
-/// One node: a core while it runs, and what survives it.
+/// A node's running core, if any, and its durable state.
 pub(super) struct TestNode {
     pub(super) core: Option<RaftCore>,
     pub(super) log: LogState,
@@ -49,13 +50,13 @@ pub(super) struct TestNode {
     pub(super) is_ledger_slow: bool,
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) asks: bool,
-    /// It asks what became of the channel, of which it knows this block 1.
+    /// Pending query whether the channel with this block 1 still exists.
     pub(super) asks_about: Option<Hash>,
-    /// It asks for the newest config of others.
+    /// Whether a query for the newest config is pending.
     pub(super) asks_for_config: bool,
-    /// It asks for the height of this candidate.
+    /// Pending query for this candidate's height.
     pub(super) asks_candidate: Option<Candidate>,
-    /// With whom it wanted its ledger compared.
+    /// Members with which the node requested a ledger comparison.
     pub(super) compared: Vec<u64>,
     pub(super) peers: Vec<Peer>,
     runs: u64,
@@ -65,18 +66,18 @@ pub(super) struct TestNode {
 pub(super) struct World {
     pub(super) nodes: BTreeMap<u64, TestNode>,
     pub(super) wire: VecDeque<(u64, u64, MessageKind, ClusterMessage)>,
-    /// Pairs that do not hear each other.
+    /// Disconnected pairs of nodes.
     pub(super) cut: BTreeSet<(u64, u64)>,
     pub(super) genesis: Block,
     pub(super) batch: u32,
     pub(super) cut_when_idle: bool,
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
-    /// Nodes that show the certificate of another one's name.
+    /// Nodes that present another node's certificate.
     pub(super) shows: BTreeMap<u64, u64>,
 }
 
-/// The checks in force: what begins with `bad` is refused, and any config while a member is not alive.
+/// Validation rules that reject names beginning with `bad`, and any config while a member is down.
 struct Rules(ConfigSeq);
 
 impl Revalidate for Rules {
@@ -127,7 +128,7 @@ impl World {
         world
     }
 
-    /// A channel that runs: a leader is elected.
+    /// Creates a running channel with an elected leader.
     pub(super) fn running(names: &[u64]) -> Self {
         let mut world = Self::of(names);
         world.start_all();
@@ -179,7 +180,7 @@ impl World {
         (node.ledger, node.config) = (ledger, config);
     }
 
-    /// A config as a node has it.
+    /// Builds a config as seen by node `id`.
     pub(super) fn config(&self, id: u64, consenters: Vec<Consenter>, sequence: u64) -> ConfigInForce {
         let shown = consenter(self.shows.get(&id).copied().unwrap_or(id)).client_tls_cert;
         ConfigInForce {
@@ -209,7 +210,7 @@ impl World {
         self.run();
     }
 
-    /// Starts a core over what is durable.
+    /// Starts a core from the node's durable state.
     pub(super) fn start(&mut self, id: u64) -> Result<(), OpenError> {
         let mut config = self.nodes[&id].config.clone();
         let fresh = self.config(id, config.consenters.clone(), config.sequence.0);
@@ -238,7 +239,7 @@ impl World {
         Ok(())
     }
 
-    /// Stops a core where it stands: what is not durable is gone.
+    /// Stops a core abruptly, discarding state that is not durable.
     pub(super) fn crash(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.core = None;
@@ -249,8 +250,7 @@ impl World {
         self.wire.retain(|(from, to, ..)| *from != id && *to != id);
     }
 
-    /// A core is told to end, and not waited for: disks are, and what is in no block is left. Tells how many envelopes
-    /// that are.
+    /// Halts a core without waiting for ordering, flushes its writes and saves pending envelopes. Returns their number.
     pub(super) fn leave(&mut self, id: u64) -> usize {
         self.halt(id);
         let node = self.nodes.get_mut(&id).unwrap();
@@ -272,13 +272,13 @@ impl World {
         self.nodes[&id].log.saved.waiting()
     }
 
-    /// A core is told to end, and has everything already.
+    /// Halts a core that has received all its submissions.
     pub(super) fn halt(&mut self, id: u64) {
         self.step(id, Event::Halt);
         self.step(id, Event::AllSubmitted);
     }
 
-    /// A member without a leader hears that others have this config block, and that it is still in it.
+    /// Reports to a leaderless member that the others have this config block, which still lists the member.
     pub(super) fn hear_of_config(&mut self, id: u64, number: BlockNumber) {
         assert_eq!(self.core(id).status().leader, None);
         let lists_this_node = Ok(true);
@@ -361,7 +361,7 @@ impl World {
         }
     }
 
-    /// Time passes until all that run agree on a leader that is ready.
+    /// Advances time until all running nodes agree on a ready leader.
     pub(super) fn elect(&mut self) -> u64 {
         for _ in 0..20 * ELECTION {
             if let Some(leader) = self.leader() {
@@ -369,10 +369,10 @@ impl World {
             }
             self.tick(1);
         }
-        panic!("nobody leads");
+        panic!("no leader was elected");
     }
 
-    /// Whom all that run follow.
+    /// Returns the leader on which all running nodes agree.
     pub(super) fn leader(&self) -> Option<u64> {
         let running = self.nodes.values().filter_map(|node| node.core.as_ref());
         let said: BTreeSet<_> = running.map(|core| core.status().leader).collect();
@@ -382,7 +382,7 @@ impl World {
         }
     }
 
-    /// The batch timer of a node runs out.
+    /// Fires a node's batch timer.
     pub(super) fn fire(&mut self, id: u64) {
         let token = self.nodes.get_mut(&id).unwrap().timer.take().unwrap();
         self.step(id, Event::BatchTimerFired { token });

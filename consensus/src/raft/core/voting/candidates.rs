@@ -106,8 +106,8 @@ impl VotingState {
     }
 }
 
-/// How many candidates must have been compared if the ledger ends with a config block. If that block removed a member,
-/// this member and k of the 2k others were a majority. Of two members, no third is left to contradict.
+/// Number of candidates that must be compared if the ledger ends with a config block. If that block removed a member,
+/// this member and k of the 2k others were a majority. With two members, there is no third that could disagree.
 fn candidates_needed(members: &Membership) -> usize {
     let half = members.ids().len() / 2;
     half + usize::from(half > 1 && members.has_removed_any())
