@@ -10,7 +10,7 @@ fn check((page, text): (&str, &str), (example, source): (&str, &str)) {
     for code in shown {
         assert!(
             source.contains(code),
-            "examples/{example} has no such lines; copy them anew into docs/services/{page}:\n{code}"
+            "examples/{example} has no such lines; copy them again into docs/services/{page}:\n{code}"
         );
     }
 }

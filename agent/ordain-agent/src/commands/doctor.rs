@@ -133,7 +133,7 @@ fn of_single_orderer(place: &str, file: &ConnectionFile) -> Option<Finding> {
     (addresses.len() == 1).then(|| Finding::warning(Code::SingleOrderer, place, what))
 }
 
-/// Checks a listener's settings. The agent itself calls it only while its organisation is a voter.
+/// Checks a listener's settings. The agent runs the listener only while its organisation is a voter.
 fn of_listener(name: &str, settings: &Settings) -> Option<Finding> {
     let error = ::listeners::check(name, settings).err()?;
     let next = "correct Channel.Listeners; see docs/services/settings.md";
@@ -288,11 +288,11 @@ mod tests {
     fn agent_finding_keeps_its_severity() {
         let finding = v1::Finding {
             severity: v1::Severity::Problem.into(),
-            what: "it stands still".to_owned(),
+            what: "the clock is stalled".to_owned(),
             next: "wait".to_owned(),
         };
         let expected =
-            Finding::problem(Code::AgentStatus, "channel trade", "it stands still").with_next("wait");
+            Finding::problem(Code::AgentStatus, "channel trade", "the clock is stalled").with_next("wait");
         assert_eq!(of_finding("channel trade", finding), expected);
     }
 }

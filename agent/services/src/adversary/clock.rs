@@ -128,12 +128,12 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
         episode.now += STEP;
         holds(
             episode.now < LAST,
-            "the clock goes on until nothing is due, and no longer",
+            "the clock runs until nothing is due, and no longer",
         )?;
     }
     holds(
         episode.chain.beat() >= episode.awake,
-        "the clock goes on for who asks",
+        "the clock keeps running on request",
     )
 }
 

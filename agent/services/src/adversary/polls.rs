@@ -360,7 +360,7 @@ impl Episode {
             let waits = !poll.is_done && poll.number > 0 && beat < poll.next_from;
             holds(
                 !waits || self.chain.read(clock::is_needed),
-                "the clock goes on until the next attempt may open",
+                "the clock runs until the next attempt may open",
             )?;
         }
         let kept = self.chain.read(voters);

@@ -101,7 +101,7 @@ pub(super) fn run(seed: u64, fault: Fault, is_traced: bool) -> Result<(), String
     }
     episode.sign(1.0);
     episode.pay();
-    holds(episode.unpaid().is_empty(), "whoever redeems is paid in the end")
+    holds(episode.unpaid().is_empty(), "every redemption is eventually paid")
 }
 
 impl Episode {

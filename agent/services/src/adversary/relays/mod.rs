@@ -177,7 +177,7 @@ impl Episode {
         let offers = self.world.chain.read(|state| offers(state, SERVICE, usize::MAX));
         let are_known = offers.len() == SUPPLIERS.count();
         self.world
-            .check(are_known, "whoever offers a service has staked a bond");
+            .check(are_known, "every supplier with an offer has staked a bond");
     }
 
     /// An application may open a session, and uses and monitors its existing sessions.
