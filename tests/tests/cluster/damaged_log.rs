@@ -14,7 +14,7 @@ use super::wiped::{assert_counts, mend};
 /// Message that a node reports for an unreadable log.
 const LOST: &str = "the raft log cannot be read";
 /// Message that the only member of a channel reports in that case.
-const LOST_TO_NOBODY: &str = "A new raft log begins behind block";
+const LOST_TO_NOBODY: &str = "Starting a new raft log after block";
 const DAMAGED: usize = 2;
 
 /// Three members of two channels. The last member's log folder was corrupted while it was stopped.

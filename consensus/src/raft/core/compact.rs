@@ -22,8 +22,8 @@ pub(super) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Counts a durable block, and makes a checkpoint when enough bytes have been written since the last.
-    /// Returns the write that records the checkpoint.
+    /// Counts a durable block, and creates a checkpoint if enough bytes have been written since the last one. Returns
+    /// the write that records the checkpoint.
     pub(super) fn count_block(
         &mut self,
         written: OpenWrite,
@@ -43,8 +43,8 @@ impl Checkpoints {
             0 => INTERVAL_DEFAULT,
             interval => interval.min(INTERVAL_MAX),
         };
-        // A member that catches up makes one checkpoint, of the newest block. None is due if the log has a newer snapshot
-        // from the leader.
+        // A member that is catching up creates one checkpoint, at the newest block. None is due if the log has a newer
+        // snapshot from the leader.
         let is_due = self.bytes >= interval && (self.bytes >= INTERVAL_DEFAULT || !apply.has_more_blocks());
         if !is_due || index <= node.window().base().index {
             return None;

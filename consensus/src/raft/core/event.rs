@@ -58,11 +58,11 @@ pub enum Event {
         /// The oldest block not reported yet.
         number: BlockNumber,
     },
-    /// A config block is durable and its config in force.
+    /// A config block is durable and its config is applied.
     ConfigApplied {
         /// The oldest block not reported yet.
         number: BlockNumber,
-        /// The config now in force.
+        /// The new config.
         config: ConfigInForce,
     },
     /// A block fetched by [`Action::CatchUp`](super::Action::CatchUp). Reported in order before `CaughtUp`, from
@@ -78,7 +78,7 @@ pub enum Event {
     /// The ledger has at least the blocks that [`Action::CatchUp`](super::Action::CatchUp) requested.
     CaughtUp {
         tip: Tip,
-        /// The config now in force.
+        /// The new config.
         config: ConfigInForce,
     },
     /// Like `CaughtUp`, but the channel has changed to another consensus type.
@@ -139,7 +139,7 @@ pub struct ConfigInForce {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tip {
     pub number: BlockNumber,
-    /// Its header's hash.
+    /// Hash of the block's header.
     pub hash: Hash,
     /// From the newest block that has consenter metadata: consenter ids, next id, raft index. Genesis block: ids 1..n,
     /// n + 1, 0.
@@ -166,7 +166,7 @@ pub struct Origin {
 /// Initial state of a core.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// Its name determines the first leader.
+    /// The channel name determines the first leader.
     pub channel: ChannelId,
     pub id: ConsenterId,
     /// Length of a tick on this node.

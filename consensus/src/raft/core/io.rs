@@ -62,7 +62,7 @@ impl RaftCore {
         taken_part: Option<&TakenPart>,
         ctx: &mut StepContext<'_>,
     ) {
-        // A message does not tell which of two chains with the same name it belongs to.
+        // Messages do not distinguish between two chains with the same name.
         if self.voting.status() == VotingStatus::CheckingIfRemoved {
             return;
         }

@@ -28,12 +28,12 @@ use crate::ticket::TimerToken;
 use crate::transport::ForwardMark;
 use crate::wal::VoterChange;
 
-/// Most runs of one sender that are tracked in a term.
+/// Maximum number of runs tracked per sender and term.
 const RUNS_MAX: usize = 64;
-/// Most envelopes revalidated per event.
+/// Maximum number of envelopes revalidated per event.
 const CHECKS_MAX: usize = 256;
-/// Most leadership transfers per config, before the envelope that requires them is dropped. Two members that are both
-/// to be removed would transfer it forever.
+/// Maximum number of leadership transfers per config, after which the envelope that requires them is dropped. Otherwise
+/// two members that are both to be removed would transfer leadership forever.
 const TRANSFERS_MAX: u32 = 5;
 
 /// An envelope in the leader's queue.
@@ -58,7 +58,7 @@ pub(super) struct Leadership {
 #[derive(Debug)]
 struct LeaderState {
     term: u64,
-    /// The first entry of its term is applied, and the config in force is current.
+    /// The first entry of the leader's term is applied, and the applied config is up to date.
     is_ready: bool,
     cutter: Receiver,
     queue: VecDeque<QueuedEnvelope>,
@@ -238,7 +238,7 @@ pub(super) struct Proposer<'a> {
     pub(super) apply: &'a ApplyState,
     pub(super) config: &'a ConfigInForce,
     pub(super) members: &'a Membership,
-    /// Most blocks that are proposed and not committed.
+    /// Maximum number of proposed but uncommitted blocks.
     pub(super) inflight_max: usize,
 }
 
@@ -450,7 +450,7 @@ mod tests {
     use crate::testing::envelope;
 
     #[test]
-    fn what_a_removed_member_forwarded_comes_before_the_update_that_may_bring_it_back() {
+    fn removed_member_envelopes_are_queued_before_config_updates() {
         let queued = |kind| QueuedEnvelope {
             envelope: envelope("a", 10),
             kind,

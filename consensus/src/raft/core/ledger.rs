@@ -85,7 +85,7 @@ impl RaftCore {
         self.closed(open, ctx);
     }
 
-    /// A config block is durable and its config in force.
+    /// A config block is durable and its config is applied.
     pub(super) fn config_applied(
         &mut self,
         number: BlockNumber,

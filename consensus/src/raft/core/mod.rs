@@ -131,7 +131,7 @@ impl RaftCore {
         }
     }
 
-    /// After the loss of its log the core ends once the loss is on record, or at the deadline of a halt.
+    /// After a log loss, the core stops once the loss is persisted or a halt times out.
     fn take_while_losing(&mut self, event: &Event, ctx: &mut StepContext<'_>) {
         match event {
             Event::Persisted { number } => {
@@ -283,7 +283,7 @@ impl RaftCore {
         self.node.leader().is_none() && self.tracker.should_ask_new_members(view!(self), &self.seen)
     }
 
-    /// A single member elects itself at once.
+    /// A single member elects itself immediately.
     fn campaign_if_single(&mut self) {
         if self.node.leader().is_none()
             && self.node.is_single_voter()
@@ -294,7 +294,10 @@ impl RaftCore {
     }
 
     fn submitted(&mut self, ticket: TicketId, submission: Submission, ctx: &mut StepContext<'_>) {
-        assert!(self.accepts(), "a submission was offered while none is taken");
+        assert!(
+            self.accepts(),
+            "submission received while the core is not accepting"
+        );
         self.pending.take_in(view!(self), Some(ticket), submission, ctx);
     }
 

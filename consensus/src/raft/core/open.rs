@@ -255,7 +255,7 @@ impl RaftCore {
         let window = Window::new(LogPosition::default(), entries.clone(), state, &voters);
         match Node::new(&self.settings, window, index) {
             Ok(node) => self.node = node,
-            Err(_) => return, // the same settings made the node before
+            Err(_) => return, // cannot fail: these settings were accepted at startup
         }
         self.log.restart(state);
         self.apply.restart(index, 1);

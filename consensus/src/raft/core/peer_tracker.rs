@@ -11,7 +11,7 @@ use super::{Action, Notice};
 use crate::raft::node::Node;
 use crate::transport::Peer;
 
-/// What this member knows about the others.
+/// This member's view of its peers.
 #[derive(Debug, Default)]
 pub(super) struct PeerTracker {
     /// None before the first [`Action::SetPeers`].
@@ -26,7 +26,7 @@ pub(super) struct PeerTracker {
     leader_since: u64,
     /// This member lost its quorum as leader, and there was no leader since.
     has_lost_quorum: bool,
-    /// Tick of the last vote request without a leader, and whether it told new members that they are new.
+    /// Tick of the last vote request without a leader, and whether the request identified new members.
     asked_at: Option<u64>,
     needs_new_members: bool,
     /// Tick of the last ledger comparison.

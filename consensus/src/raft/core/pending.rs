@@ -19,7 +19,7 @@ use crate::ticket::{TicketError, TicketId};
 
 /// Pending envelopes expire after this time.
 const PENDING_TIME_MAX: Duration = Duration::from_mins(1);
-/// Most own envelopes revalidated per event.
+/// Maximum number of local envelopes revalidated per event.
 const RECHECKS_MAX: usize = 64;
 
 /// Position in order of arrival. Never reused.
@@ -321,8 +321,8 @@ impl PendingQueue {
         ctx.resolve(tickets, Err(TicketError::Dropped { reason }));
     }
 
-    /// Revalidates own envelopes after a config change, some at a time. The leader drops invalid ones without notice,
-    /// so their owner must tell the clients.
+    /// Revalidates local envelopes in batches after a config change. The leader drops invalid envelopes silently, so
+    /// their owner must notify the clients.
     pub(super) fn recheck(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
         let Some(mut place) = self.recheck_from.map(|place| place.max(self.first())) else {
             return;

@@ -7,7 +7,7 @@ use protos::ConsenterId;
 use super::Notice;
 use super::context::{StepContext, View};
 
-/// Most rejections logged per tick.
+/// Maximum number of rejections logged per tick.
 const NOTICES_MAX: u32 = 4;
 /// Shortest time between two warnings about rejections. A refused leader sends several messages a second.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);

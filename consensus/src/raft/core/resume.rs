@@ -18,7 +18,7 @@ use crate::wal::{Checkpoint, EntryKind, HardState, Identity, LogEntry, LogState}
 /// Evidence that part of the log is lost.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LogLoss {
-    #[error("entries of the log are missing behind entry {0}")]
+    #[error("log entries are missing after entry {0}")]
     Gap(u64),
     #[error("the log is empty")]
     Empty,

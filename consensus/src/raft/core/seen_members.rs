@@ -1,7 +1,7 @@
 //! Tracks members that have ever participated.
 //!
-//! A member without a log may be new, or may have lost its log and forgotten a vote. The others know: each stores which
-//! members it has seen, leaders distribute that, and candidates tell new members.
+//! A member without a log may be new, or may have lost its log and forgotten a vote. The other members can distinguish
+//! the cases: each stores the members it has seen, leaders distribute that list, and candidates send it to new members.
 //!
 //! ```text
 //! messages, active lists ─> SeenMembers ─> log        known to have never taken part ─> votes like any other
@@ -18,7 +18,7 @@ use super::voting::{VotingState, VotingStatus};
 use crate::raft::wire::{Incoming, MessageClass};
 use crate::wal::{LogState, TakenPart};
 
-/// Most ids stored. Above this, tracking starts again.
+/// Maximum number of stored ids. Above this, tracking restarts.
 const IDS_MAX: usize = 256;
 
 /// Members that have participated, as far as known.

@@ -1,4 +1,4 @@
-//! Ends the core: graceful shutdown, eviction, loss of the log and failure.
+//! Stops the core on graceful shutdown, eviction, log loss or failure.
 
 use super::context::{StepContext, view};
 use super::event::ConfigInForce;
@@ -29,13 +29,14 @@ impl RunState {
 }
 
 impl RaftCore {
-    /// No more submissions follow: cuts the pending batch at once.
+    /// Cuts the pending batch immediately, since no more submissions follow.
     pub(super) fn finish(&mut self) {
         self.state = RunState::Halting;
         self.leadership.flush_now();
     }
 
-    /// Called each tick: ends at the deadline. A leader transfers leadership first, and gets some more time for that.
+    /// Called on each tick to stop the core at the deadline. A leader first transfers leadership, and gets extra time
+    /// for that.
     pub(super) fn end_if_late(&mut self, ctx: &mut StepContext<'_>) {
         if !self.halt.is_late(self.clock.now) {
             return;
@@ -47,7 +48,7 @@ impl RaftCore {
         }
     }
 
-    /// Ends once nothing is pending and another member leads, or none can.
+    /// Stops the core once nothing is pending and another member leads, or none can.
     pub(super) fn end_if_finished(&mut self, ctx: &mut StepContext<'_>) {
         if self.state != RunState::Halting {
             return;
@@ -77,7 +78,7 @@ impl RaftCore {
         }
     }
 
-    /// Ends this member. Its pending envelopes are saved for when it becomes a member again.
+    /// Stops this member. Its pending envelopes are saved until it becomes a member again.
     pub(super) fn leave(&mut self, ctx: &mut StepContext<'_>) {
         self.end(Ended::NotMember, ctx);
     }
@@ -90,7 +91,7 @@ impl RaftCore {
         }
     }
 
-    /// Stops after the loss of the log, since earlier votes may be forgotten. The core ends once that is on record.
+    /// Records the loss of the log, since earlier votes may be forgotten. The core stops once the record is durable.
     pub(super) fn lose(&mut self, reason: String, ctx: &mut StepContext<'_>) {
         let mut identity = self.voting.identity().clone();
         identity.lost = Some(reason.clone());
@@ -102,7 +103,7 @@ impl RaftCore {
         self.state = RunState::Losing { number, reason };
     }
 
-    /// Ends the core once the loss is on record.
+    /// Stops the core once the loss is persisted.
     pub(super) fn report_loss(&mut self, ctx: &mut StepContext<'_>) {
         if let RunState::Losing { number, reason } = &self.state
             && self.log.is_durable(*number)

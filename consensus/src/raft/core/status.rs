@@ -8,10 +8,10 @@ use crate::chain::ClusterStatus;
 use crate::consenter::Members;
 use crate::meter::ChainLoad;
 
-/// Most bytes of pending envelopes, but at least two batches. Sized for links with high latency.
+/// Maximum bytes of pending envelopes, but at least two batches. Sized for high-latency links.
 const PENDING_BYTES_MAX: usize = 16 << 20;
-/// The same for a single member, which waits for its own disk only: one batch is filled, one synced, one queued. More
-/// would only add latency.
+/// The limit for a single member, which waits only for its own disk: one batch is being filled, one synced and one
+/// queued. More would only add latency.
 ///
 /// A limit in bytes, not in time: slow disks need larger batches.
 const PENDING_ALONE_BYTES_MAX: usize = 8 << 20;
@@ -90,8 +90,8 @@ impl RaftCore {
         self.state == RunState::Running && self.has_room()
     }
 
-    /// Whether envelopes forwarded by other implementations are accepted. True during shutdown too: their clients have
-    /// got an answer.
+    /// Whether envelopes forwarded by other implementations are accepted. Also true during shutdown, since their
+    /// clients have already received a response.
     pub fn has_room(&self) -> bool {
         self.pending.bytes() < self.pending_bytes_max()
     }

@@ -1,4 +1,4 @@
-//! A few cores that pass their actions to each other by hand, in order: each test is one story.
+//! Deterministic scenario tests of a few cores whose actions are executed step by step.
 
 mod clients;
 mod configs;

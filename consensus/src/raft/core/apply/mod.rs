@@ -27,9 +27,9 @@ mod entries;
 
 pub(super) use entries::config_facts;
 
-/// Most open writes; one sync of the ledger covers as many.
+/// Maximum number of in-flight writes; one ledger sync covers them all.
 const WRITES_OPEN_MAX: usize = 64;
-/// Most bytes in open writes. One write is always allowed.
+/// Maximum bytes in in-flight writes. One write is always allowed.
 const BYTES_OPEN_MAX: usize = 16 << 20;
 /// Bytes committed but not durable here at which a leader stops proposing.
 const BACKLOG_LEADER_MAX: usize = 32 << 20;
@@ -173,7 +173,8 @@ impl ApplyState {
         !self.open.is_empty() || self.queue.iter().any(ApplyItem::is_block)
     }
 
-    /// True while a config block is written or blocks are fetched: the config in force is behind the tip.
+    /// True while a config block is being written or blocks are being fetched, so that the applied config may lag
+    /// behind the tip.
     pub(super) fn is_held(&self) -> bool {
         self.awaited.is_some() || self.is_pulling()
     }

@@ -17,7 +17,7 @@ use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
 
 mod saved;
 
-/// Most bytes kept for retransmission. At the limit, forwarding pauses until some are seen in a block.
+/// Maximum bytes kept for retransmission. At the limit, forwarding pauses until some envelopes are seen in a block.
 const SENT_BYTES_MAX: usize = 32 << 20;
 
 /// Envelopes forwarded in one term.
@@ -51,7 +51,7 @@ struct ForwardedEnvelope {
     envelope: Envelope,
     config_seq: ConfigSeq,
     is_seen: bool,
-    /// It was certainly not transmitted.
+    /// The envelope is known not to have been transmitted.
     is_unsent: bool,
 }
 

@@ -1,10 +1,10 @@
 //! Saves pending envelopes at shutdown, and restores them in the next run.
 //!
-//! Clients have got SUCCESS for them, so a graceful shutdown must not lose any: neither if all members stop at once,
-//! nor if this one is removed and added again. With the state of [`PendingQueue`] and
-//! [`ForwardQueue`] the next run continues the numbering towards the same leader. The record is
-//! removed before any envelope is forwarded, so none is restored twice. A crash after that loses them, as it loses all
-//! that is only accepted (ADR 023).
+//! Clients have received SUCCESS for these envelopes, so a graceful shutdown must not lose any, even if all members
+//! stop together or this member is removed and added again. The saved state of [`PendingQueue`] and [`ForwardQueue`]
+//! lets the next run continue the numbering towards the same leader. The record is removed before any envelope is
+//! forwarded, so none is restored twice. A crash after that loses them, like any envelope that is accepted but not yet
+//! ordered (ADR 023).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What clients and other nodes send, and what came of it.
+//! Helpers that submit envelopes and inspect the results.
 
 use protos::block::{self, header_hash};
 use protos::wire::etcdraft::{BlockMetadata, Consenter};
@@ -10,14 +10,13 @@ use crate::chain::{Submission, SubmissionKind};
 use crate::testing::{self, normal};
 
 impl World {
-    /// The stream for envelopes from one node to another was made anew.
+    /// Reports that the submit stream from one node to another was reopened.
     pub(super) fn open_stream(&mut self, from: u64, to: u64, takes_marks: bool) {
         let to = ConsenterId(to);
         self.step(from, Event::SubmitStreamOpened { to, takes_marks });
     }
 
-    /// An envelope of that name arrives from another node, with a mark of that term and number by whoever the sender takes
-    /// itself for.
+    /// Delivers a forwarded envelope, optionally marked with a term, a number and the sender's claimed id.
     pub(super) fn forward(&mut self, (from, to): (u64, u64), name: &str, mark: Option<(u64, u64, u64)>) {
         let message = ClusterMessage::Submit {
             envelope: testing::envelope(name, 50),
@@ -33,7 +32,7 @@ impl World {
         self.step(to, Event::Received { from, message });
     }
 
-    /// Submits an envelope of that name; its ticket.
+    /// Submits a named envelope and returns its ticket.
     pub(super) fn submit(&mut self, id: u64, name: &str) -> u64 {
         let sequence = self.nodes[&id].config.sequence.0;
         self.submit_as(id, normal(name, 100, sequence))

@@ -1,4 +1,4 @@
-//! Configs of a channel of these tests, and the envelopes that bring them.
+//! Test configs and config envelopes.
 
 use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ fn orderer_group(consenters: Vec<Consenter>, version: u64, interval: u32) -> Con
     }
 }
 
-/// A CONFIG envelope that leads to these consenters; `name` tells updates apart.
+/// Builds a CONFIG envelope with these consenters. `name` distinguishes updates.
 pub(super) fn config_envelope(consenters: Vec<Consenter>, writes_type: bool, name: &str) -> Envelope {
     let group = orderer_group(consenters, 1, 0);
     let update = ConfigUpdate {

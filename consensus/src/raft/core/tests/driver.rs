@@ -1,4 +1,4 @@
-//! What the driver does for a core, by hand: disks, the wire, and answers of other nodes.
+//! A manual driver that simulates disks, the network and responses of other nodes.
 
 use prost::Message;
 use protos::block;
@@ -45,7 +45,7 @@ impl World {
         }
     }
 
-    /// Lets everything happen that needs no tick.
+    /// Runs all work that does not require a tick.
     pub(super) fn run(&mut self) {
         for _ in 0..100_000 {
             let ids: Vec<_> = self.nodes.keys().copied().collect();
@@ -54,7 +54,7 @@ impl World {
                 return;
             }
         }
-        panic!("it never ends");
+        panic!("the cluster never becomes idle");
     }
 
     fn work(&mut self, id: u64) -> bool {
@@ -70,7 +70,7 @@ impl World {
             || self.pull(id)
     }
 
-    /// The channel is new while everybody whom this node hears has one block.
+    /// Reports the channel as new if all reachable nodes have only the genesis block.
     fn ask(&mut self, id: u64) -> bool {
         if !self.nodes[&id].asks {
             return false;
@@ -92,7 +92,7 @@ impl World {
         true
     }
 
-    /// Somebody has a block 1, or everybody is there and has none.
+    /// Resolves the removal check once a node has block 1, or all nodes respond without it.
     fn ask_what_became(&mut self, id: u64) -> bool {
         let Some(known) = self.nodes[&id].asks_about else {
             return false;
@@ -205,7 +205,7 @@ impl World {
         config
     }
 
-    /// Blocks come from whoever has them.
+    /// Fetches blocks from any node that has them.
     fn pull(&mut self, id: u64) -> bool {
         let Some(through) = self.nodes[&id].catch_up else {
             return false;

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_lone_member_leads_at_once() {
+fn single_member_leads_immediately() {
     let mut world = World::of(&[1]);
     world.start_all();
     assert_eq!(world.leader(), Some(1));
@@ -15,7 +15,7 @@ fn a_lone_member_leads_at_once() {
 }
 
 #[test]
-fn a_lone_member_leads_at_once_after_a_restart() {
+fn single_member_leads_immediately_after_restart() {
     let mut world = World::running(&[1]);
     world.submit(1, "a");
     world.run();
@@ -58,7 +58,7 @@ fn two_of_three_elect_a_leader_and_the_third_joins_later() {
 }
 
 #[test]
-fn nobody_takes_part_before_the_channel_is_known_to_be_new() {
+fn members_wait_until_channel_is_known_to_be_new() {
     let mut world = World::of(&[1, 2, 3]);
     world.start(1).unwrap();
     world.tick(5 * ELECTION);
@@ -68,7 +68,7 @@ fn nobody_takes_part_before_the_channel_is_known_to_be_new() {
 }
 
 #[test]
-fn another_leads_when_the_leader_is_gone() {
+fn new_leader_is_elected_after_leader_failure() {
     let mut world = World::running(&[1, 2, 3]);
     let first = world.leader().unwrap();
     world.crash(first);
@@ -80,7 +80,7 @@ fn another_leads_when_the_leader_is_gone() {
 }
 
 #[test]
-fn a_leader_without_majority_steps_down_and_says_so() {
+fn leader_without_majority_steps_down_and_logs_it() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     for other in [1, 2, 3] {
@@ -89,7 +89,7 @@ fn a_leader_without_majority_steps_down_and_says_so() {
     world.tick(2 * ELECTION + 1);
     assert!(world.nodes[&leader].notices.contains(&Notice::QuorumLost));
     let Intake::NoLeader { reason, known_lost } = world.core(leader).intake() else {
-        panic!("somebody leads");
+        panic!("expected no leader");
     };
     assert!(known_lost);
     assert_eq!(reason, "1 of 3 consenters answer, 2 are needed");
@@ -131,7 +131,7 @@ fn a_member_that_was_removed_does_not_count_as_active() {
 }
 
 #[test]
-fn a_follower_says_who_is_active_when_it_or_the_members_change_and_not_again_and_again() {
+fn follower_logs_active_members_only_on_change() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
@@ -160,7 +160,7 @@ fn a_follower_says_who_is_active_when_it_or_the_members_change_and_not_again_and
 }
 
 #[test]
-fn of_two_members_the_one_that_halts_votes_for_the_other() {
+fn halting_member_of_two_votes_for_the_other() {
     let mut world = World::running(&[1, 2]);
     world.tick(ELECTION);
     let leader = world.leader().unwrap();
@@ -176,7 +176,7 @@ fn a_caller_learns_that_the_first_election_waits_for_a_majority() {
     let mut world = World::of(&[1, 2, 3]);
     world.start(1).unwrap();
     let Intake::NoLeader { reason, .. } = world.core(1).intake() else {
-        panic!("somebody leads");
+        panic!("expected no leader");
     };
     assert!(reason.contains("before the first election"), "{reason}");
 }

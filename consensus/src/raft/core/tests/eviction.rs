@@ -1,4 +1,4 @@
-//! Members that are removed, replaced, or left over; and the time that a halt may take.
+//! Tests of member removal, certificate replacement and halt timeouts.
 
 use super::*;
 use crate::raft::core::eviction::Eviction;
@@ -19,7 +19,7 @@ fn a_member_asks_for_votes_before_it_suspects_that_it_was_removed() {
     assert!(asks(600, 5).is_empty());
 }
 
-/// A follower that is removed while it hears nobody, and the others.
+/// Returns a follower that was removed while partitioned, and the remaining members.
 fn removed_unheard() -> (World, u64, Vec<u64>) {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, gone) = (world.leader().unwrap(), world.follower());
@@ -41,7 +41,7 @@ fn newest_config(lists_this_node: bool) -> Event {
 }
 
 #[test]
-fn a_member_that_was_removed_while_it_heard_nobody_asks_and_leaves_with_the_block_that_says_so() {
+fn partitioned_member_detects_removal_and_pulls_eviction_block() {
     let (mut world, gone, rest) = removed_unheard();
     let suspicion = 6_000 + 2 * ELECTION; // ticks of 100 ms, after it has lost its leader
     for _ in 0..suspicion {
@@ -51,7 +51,7 @@ fn a_member_that_was_removed_while_it_heard_nobody_asks_and_leaves_with_the_bloc
     assert!(node.asks_for_config);
     let leaderless = std::time::Duration::from_mins(10);
     assert!(node.notices.contains(&Notice::SuspectingEviction { leaderless }));
-    world.cut.retain(|(_, to)| *to != gone); // it hears, and does not speak
+    world.cut.retain(|(_, to)| *to != gone); // the node can receive but not send
     world.step(gone, newest_config(false));
     let message = ClusterMessage::Submit {
         envelope: crate::testing::envelope("from other software", 50),
@@ -80,7 +80,7 @@ fn member_with_log_waits_for_eviction_suspicion() {
 }
 
 #[test]
-fn a_member_that_has_a_leader_again_does_not_look_at_the_newest_config() {
+fn member_with_leader_ignores_newest_config() {
     let mut world = World::running(&[1, 2, 3]);
     let follower = world.follower();
     let before = world.nodes[&follower].notices.len();
@@ -90,9 +90,9 @@ fn a_member_that_has_a_leader_again_does_not_look_at_the_newest_config() {
     assert_eq!((node.notices.len(), &node.ended), (before, &None));
 }
 
-/// It was added again since, and the one that answers does not know yet.
+/// The member has since been added again, but the responding node does not know yet.
 #[test]
-fn an_older_config_than_its_own_takes_no_member_out() {
+fn older_config_does_not_evict_member() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.reconfigure(leader, consenters(&[1, 2, 3]), "same");
@@ -105,11 +105,11 @@ fn an_older_config_than_its_own_takes_no_member_out() {
 }
 
 #[test]
-fn a_member_that_has_read_of_its_removal_and_hears_nobody_leaves_after_a_while() {
+fn isolated_removed_member_leaves_after_timeout() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, gone) = (world.leader().unwrap(), world.follower());
     let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != gone).collect();
-    // The leader does not have the config in force, and so lets nobody go yet.
+    // The leader has not applied the config, so it does not remove the voter yet.
     world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
     world.reconfigure(leader, consenters(&rest), "remove");
     world.tick(2);
@@ -125,7 +125,7 @@ fn a_member_that_has_read_of_its_removal_and_hears_nobody_leaves_after_a_while()
 }
 
 #[test]
-fn a_member_stays_for_two_election_timeouts_after_the_consensus_type_has_changed() {
+fn member_stays_two_election_timeouts_after_type_change() {
     let mut world = World::running(&[1]);
     world.nodes.get_mut(&1).unwrap().is_ledger_slow = true;
     world.reconfigure(1, consenters(&[1]), "to another type");
@@ -145,14 +145,14 @@ fn a_member_stays_for_two_election_timeouts_after_the_consensus_type_has_changed
     assert_eq!(world.nodes[&1].ended, None);
     world.step(1, Event::Tick);
     assert_eq!(world.nodes[&1].ended, Some(Action::End(Ended::OtherType)));
-    // The next chain orders what came too late for this one.
+    // The next chain orders envelopes that arrived too late for this one.
     assert_eq!(world.told(1, late), None);
     let last = world.core(1).last_write(Vec::new()).unwrap();
     assert_eq!(last.saved.unwrap().waiting(), 1);
 }
 
 #[test]
-fn a_member_that_missed_the_change_of_the_consensus_type_looks_for_it_and_ends_with_its_block() {
+fn member_that_missed_type_change_fetches_it_and_stops() {
     let mut world = World::running(&[1, 2, 3]);
     let late = world.follower();
     world.cut_off(late);
@@ -168,7 +168,7 @@ fn a_member_that_missed_the_change_of_the_consensus_type_looks_for_it_and_ends_w
     assert_eq!(world.nodes[&late].ended, Some(Action::End(Ended::OtherType)));
 }
 
-/// Ticks until a node has ended that is told to and hears nobody.
+/// Returns the number of ticks that a partitioned node takes to halt.
 fn ticks_of_halt(world: &mut World, id: u64) -> u64 {
     world.cut_off(id);
     world.submit(id, "a");
@@ -183,13 +183,13 @@ fn ticks_of_halt(world: &mut World, id: u64) -> u64 {
 }
 
 #[test]
-fn a_halt_waits_for_others_for_two_seconds_and_a_leader_for_another_one() {
+fn halt_times_out_after_two_seconds_or_three_for_leader() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     assert_eq!(ticks_of_halt(&mut world, follower), 20);
     let left = world.core(follower).last_write(Vec::new()).unwrap();
     assert_eq!(left.saved.unwrap().waiting(), 1);
     world.cut.clear();
-    // It leads for an election timeout of a second, and then some.
+    // The node stays leader for slightly more than its one-second election timeout.
     assert!((20..=30).contains(&ticks_of_halt(&mut world, leader)));
 }

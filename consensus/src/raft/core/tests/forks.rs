@@ -1,11 +1,11 @@
-//! Members that have different histories of the channel, since one was put back to an old copy that nobody recognised.
+//! Tests of forks caused by restoring a member from an undetected old copy.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-/// Two of three made another history of `blocks` blocks, and the third is back with the one that it agreed on with one of
-/// them. Answers it, and who leads the others.
+/// Creates a fork: two of three members order `blocks` other blocks, and the third returns with the history that it had
+/// committed with one of them. Returns that member and the leader of the others.
 fn forked(blocks: usize) -> (World, u64, u64) {
     let mut world = World::running(&[1, 2, 3]);
     let first = world.leader().unwrap();
@@ -37,7 +37,7 @@ fn forked(blocks: usize) -> (World, u64, u64) {
 }
 
 #[test]
-fn both_sides_of_a_fork_want_their_ledgers_compared_whichever_is_longer() {
+fn both_sides_of_fork_request_ledger_comparison() {
     for blocks in [0, 1, 2, 10] {
         let (mut world, back, leader) = forked(blocks);
         world.tick(3);
@@ -52,7 +52,7 @@ fn both_sides_of_a_fork_want_their_ledgers_compared_whichever_is_longer() {
 
 /// Both histories used the same terms.
 #[test]
-fn a_leader_whose_block_does_not_follow_those_here_is_suspected() {
+fn non_consecutive_leader_block_raises_fork_suspicion() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     world.order_large(leader, "shared", 10);
@@ -87,7 +87,7 @@ fn a_leader_whose_block_does_not_follow_those_here_is_suspected() {
     assert_eq!(world.nodes[&follower].compared, [leader]);
 }
 
-/// Whoever found the fork first has stopped.
+/// The member that detected the fork first has stopped.
 #[test]
 fn without_a_leader_each_other_ledger_is_compared_in_turn() {
     let mut world = World::running(&[1, 2, 3]);
@@ -100,7 +100,7 @@ fn without_a_leader_each_other_ledger_is_compared_in_turn() {
 }
 
 #[test]
-fn who_is_back_with_what_all_agreed_on_is_not_suspected() {
+fn returning_member_with_common_history_is_not_suspected() {
     let mut world = World::running(&[1, 2, 3]);
     let first = world.leader().unwrap();
     world.order_large(first, "shared", 10);

@@ -1,4 +1,4 @@
-//! Rules that a running member checks.
+//! Tests of the runtime invariant checks.
 
 use super::*;
 use crate::raft::core::invariants::{Invariants, ObservedState};
@@ -14,7 +14,7 @@ fn observed(term: u64, vote: u64, commit: u64, leader: u64) -> ObservedState {
 }
 
 #[test]
-fn each_broken_rule_is_told() {
+fn each_invariant_violation_is_reported() {
     let good = [
         observed(2, 0, 5, 0),
         observed(2, 1, 5, 0),
@@ -42,7 +42,7 @@ fn each_broken_rule_is_told() {
 }
 
 #[test]
-fn a_member_that_breaks_a_rule_ends_before_it_says_anything_more() {
+fn invariant_violation_stops_member_before_sending() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let waiting = world.submit(leader, "a");
@@ -55,7 +55,7 @@ fn a_member_that_breaks_a_rule_ends_before_it_says_anything_more() {
     world.wire.clear();
     world.tick(1);
     let Some(Action::Broken { reason }) = &world.nodes[&leader].ended else {
-        panic!("it goes on");
+        panic!("the member is still running");
     };
     assert!(reason.starts_with("the term goes back from 1000 to "), "{reason}");
     assert!(matches!(world.told(leader, waiting), Some(Err(_))));
