@@ -30,7 +30,7 @@ pub(crate) struct Backlog {
     /// Ticket of the next submission.
     next: u64,
     /// The last ticket passed to the core.
-    given: TicketId,
+    last_submitted: TicketId,
     pub(crate) open: OpenTickets,
 }
 
@@ -42,7 +42,7 @@ impl Backlog {
             submissions: Vec::new().into_iter(),
             offered_at: None,
             next: 0,
-            given: TicketId(0),
+            last_submitted: TicketId(0),
             open: OpenTickets::new(meter),
         }
     }
@@ -65,7 +65,7 @@ impl Backlog {
         if let Some(offered) = self.offered_at {
             stopwatch.submitted(offered);
         }
-        self.given = ticket;
+        self.last_submitted = ticket;
         Some((ticket, submission))
     }
 
@@ -107,7 +107,7 @@ impl Backlog {
     /// `reason`; the others fail as halted.
     pub(crate) fn end(&mut self, reason: String) {
         self.open
-            .resolve(self.given, &Err(TicketError::Unknown { reason }));
+            .resolve(self.last_submitted, &Err(TicketError::Unknown { reason }));
         self.open.resolve_all(&Err(TicketError::Halted));
         self.refuse();
     }

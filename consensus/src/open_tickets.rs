@@ -73,8 +73,8 @@ impl OpenTickets {
         while let Some(call) = self.calls.front_mut() {
             let count = call.count_through(through);
             call.completion.resolve(0..count, outcome);
-            let came = count.saturating_sub(std::mem::replace(&mut call.resolved, count));
-            tell(&*self.meter, call.at, came, outcome);
+            let newly_resolved = count.saturating_sub(std::mem::replace(&mut call.resolved, count));
+            record_latency(&*self.meter, call.at, newly_resolved, outcome);
             if count < call.count {
                 break;
             }
@@ -101,13 +101,13 @@ impl OpenTickets {
                 place += 1;
                 continue;
             }
-            let in_row = (first..call.end())
+            let consecutive = (first..call.end())
                 .zip(rest)
                 .take_while(|(next, ticket)| ticket.0 == *next);
-            let count = in_row.count();
+            let count = consecutive.count();
             if let Ok(start) = usize::try_from(first - call.first) {
                 call.completion.resolve(start..start + count, outcome);
-                tell(&*self.meter, call.at, count, outcome);
+                record_latency(&*self.meter, call.at, count, outcome);
             }
             call.left -= count;
             rest = &rest[count..];
@@ -124,7 +124,7 @@ impl OpenTickets {
 }
 
 /// Reports the times of durable submissions.
-fn tell(meter: &dyn ChainMeter, since: Instant, count: usize, outcome: &Outcome) {
+fn record_latency(meter: &dyn ChainMeter, since: Instant, count: usize, outcome: &Outcome) {
     if outcome.is_ok() && count > 0 {
         meter.finished(since.elapsed(), count as u64);
     }

@@ -94,7 +94,7 @@ impl Stopwatch {
     /// Records that a block of normal envelopes was cut and needs no consensus.
     pub(crate) fn cut(&mut self) {
         let cut = self.take_cut(Instant::now());
-        self.tell_cut(cut);
+        self.report_cut(cut);
     }
 
     fn take_cut(&mut self, now: Instant) -> Cut {
@@ -107,7 +107,7 @@ impl Stopwatch {
         }
     }
 
-    fn tell_cut(&self, cut: Cut) {
+    fn report_cut(&self, cut: Cut) {
         self.meter.block_filled(cut.filled);
         if let Some(waited) = cut.waited {
             self.meter.block_cut(waited);
@@ -149,7 +149,7 @@ impl Stopwatch {
             }
             // A config block bypasses the cutter.
             if let Some(cut) = block.cut.filter(|_| block.number == number && !is_config) {
-                self.tell_cut(cut);
+                self.report_cut(cut);
             }
         }
     }
@@ -173,9 +173,9 @@ mod tests {
 
     /// A meter that records all measurements.
     #[derive(Default)]
-    struct Told(Mutex<Vec<(&'static str, u64)>>);
+    struct RecordingMeter(Mutex<Vec<(&'static str, u64)>>);
 
-    impl Told {
+    impl RecordingMeter {
         fn note(&self, what: &'static str, time: Duration) {
             self.0.lock().unwrap().push((what, time.as_secs()));
         }
@@ -185,7 +185,7 @@ mod tests {
         }
     }
 
-    impl ChainMeter for Told {
+    impl ChainMeter for RecordingMeter {
         fn block_filled(&self, within: Duration) {
             self.note("filled", within);
         }
@@ -203,9 +203,9 @@ mod tests {
         }
     }
 
-    fn watch() -> (Arc<Told>, Stopwatch) {
-        let told = Arc::<Told>::default();
-        (Arc::clone(&told), Stopwatch::new(told))
+    fn watch() -> (Arc<RecordingMeter>, Stopwatch) {
+        let recorder = Arc::<RecordingMeter>::default();
+        (Arc::clone(&recorder), Stopwatch::new(recorder))
     }
 
     fn entry(number: u64) -> Bytes {
@@ -221,7 +221,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn fill_time_starts_at_first_envelope_or_overflow_cut() {
-        let (told, mut watch) = watch();
+        let (recorder, mut watch) = watch();
         let offered = Instant::now();
         pass(1).await;
         watch.submitted(offered);
@@ -231,45 +231,48 @@ mod tests {
         watch.submitted(Instant::now());
         watch.cut(); // the new envelope stays in the cutter
         watch.settled();
-        assert_eq!(told.take(), [("filled", 2), ("cut", 3)]);
+        assert_eq!(recorder.take(), [("filled", 2), ("cut", 3)]);
         pass(4).await;
         watch.pending(false);
         watch.cut();
         watch.settled();
-        assert_eq!(told.take(), [("filled", 4), ("cut", 4)]);
+        assert_eq!(recorder.take(), [("filled", 4), ("cut", 4)]);
         watch.cut(); // this envelope filled its block immediately
-        assert_eq!(told.take(), [("filled", 0)]);
+        assert_eq!(recorder.take(), [("filled", 0)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn blocks_are_timed_from_log_write_to_commit() {
-        let (told, mut watch) = watch();
+        let (recorder, mut watch) = watch();
         watch.write_began(1, [&entry(5), &Bytes::new()].into_iter(), true);
         pass(1).await;
         watch.write_began(2, [&entry(6), &entry(7)].into_iter(), true);
         pass(1).await;
         watch.write_ended(1);
-        assert_eq!(told.take(), [("written", 2)]);
+        assert_eq!(recorder.take(), [("written", 2)]);
         watch.committed(BlockNumber(5), false);
-        assert_eq!(told.take(), [("committed", 2), ("filled", 0)]);
+        assert_eq!(recorder.take(), [("committed", 2), ("filled", 0)]);
         watch.committed(BlockNumber(6), true);
-        assert_eq!(told.take(), [("committed", 1)]);
+        assert_eq!(recorder.take(), [("committed", 1)]);
         watch.write_began(3, std::iter::once(&entry(7)), false); // from another leader
         pass(3).await;
         watch.write_ended(3);
         watch.committed(BlockNumber(7), false);
-        assert_eq!(told.take(), [("written", 4), ("written", 3), ("committed", 3)]);
+        assert_eq!(
+            recorder.take(),
+            [("written", 4), ("written", 3), ("committed", 3)]
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn blocks_cut_by_other_nodes_are_not_timed() {
-        let (told, mut watch) = watch();
+        let (recorder, mut watch) = watch();
         watch.submitted(Instant::now());
         watch.cuts_nothing();
         pass(5).await;
         watch.submitted(Instant::now());
         pass(1).await;
         watch.cut();
-        assert_eq!(told.take(), [("filled", 0), ("cut", 1)]);
+        assert_eq!(recorder.take(), [("filled", 0), ("cut", 1)]);
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct Notices {
 }
 
 /// Logs with the common fields.
-macro_rules! say {
+macro_rules! emit {
     ($level:ident, $notices:expr, $($text:tt)+) => {
         tracing::$level!(channel = %$notices.channel, node = $notices.node, $($text)+)
     };
@@ -40,22 +40,22 @@ impl Notices {
         match notice {
             Notice::LeaderChanged { from, to } => {
                 let (from, to) = (number(*from), number(*to));
-                say!(info, self, "Raft leader changed: {from} -> {to}");
+                emit!(info, self, "Raft leader changed: {from} -> {to}");
             }
             Notice::Leading { tip } => {
-                say!(
+                emit!(
                     info,
                     self,
                     "Start accepting requests as Raft leader at block [{}]",
                     tip.0
                 );
             }
-            Notice::ChannelHasBlocks => say!(
+            Notice::ChannelHasBlocks => emit!(
                 info,
                 self,
                 "The channel has blocks, but this member has no log: it takes part as soon as there is a leader"
             ),
-            Notice::VoteRefused(from) => say!(
+            Notice::VoteRefused(from) => emit!(
                 warn,
                 self,
                 "Refused its vote to consenter {}: this member has no log and may have forgotten an earlier vote. \
@@ -63,25 +63,25 @@ impl Notices {
                  add it again",
                 from.0
             ),
-            Notice::VotesFrom { from: 0 } => say!(
+            Notice::VotesFrom { from: 0 } => emit!(
                 info,
                 self,
                 "This member has all entries that the leader had, and can be elected"
             ),
             Notice::VotesFrom { from: u64::MAX } => {
-                say!(
+                emit!(
                     info,
                     self,
                     "This member started without a log, and cannot be elected yet"
                 );
             }
-            Notice::VotesFrom { from } => say!(
+            Notice::VotesFrom { from } => emit!(
                 info,
                 self,
                 "This member started without a log, and cannot be elected before it has entry {from}"
             ),
             Notice::QuorumLost => {
-                say!(
+                emit!(
                     warn,
                     self,
                     "{:x} stepped down to follower since quorum is not active",
@@ -89,13 +89,13 @@ impl Notices {
                 );
             }
             Notice::NoLeader { members } => {
-                say!(warn, self, "No leader is present, cluster size is {members}");
+                emit!(warn, self, "No leader is present, cluster size is {members}");
             }
-            Notice::ActiveNodesReceived(ids) => say!(info, self, "Store ActiveNodes {}", list(ids)),
+            Notice::ActiveNodesReceived(ids) => emit!(info, self, "Store ActiveNodes {}", list(ids)),
             Notice::ActiveNodes(ids) => {
-                say!(debug, self, "Current active nodes in cluster are: {}", list(ids));
+                emit!(debug, self, "Current active nodes in cluster are: {}", list(ids));
             }
-            Notice::AddressedAs(id) => say!(
+            Notice::AddressedAs(id) => emit!(
                 warn,
                 self,
                 "Received msg to {}, my ID is probably wrong due to out of date, cowardly halting",
@@ -106,33 +106,33 @@ impl Notices {
                 reason,
                 is_repeated,
             } => self.refused(*from, reason, *is_repeated),
-            Notice::Dropped { reason } => say!(warn, self, "Submissions dropped: {reason}"),
+            Notice::Dropped { reason } => emit!(warn, self, "Submissions dropped: {reason}"),
             Notice::GivenUp { count, reason } => {
-                say!(
+                emit!(
                     warn,
                     self,
                     "Gave up on {count} accepted envelopes that are in no block known to this node: {reason}"
                 );
             }
             Notice::TakenUp { waiting } => {
-                say!(
+                emit!(
                     info,
                     self,
                     "Resuming with {waiting} envelopes that were accepted before the last stop"
                 );
             }
             Notice::TransferringLeadership { to } => {
-                say!(info, self, "Transferring leadership to {}", to.0);
+                emit!(info, self, "Transferring leadership to {}", to.0);
             }
             Notice::MembersChanged { voters } => {
-                say!(info, self, "Members of the cluster are now {}", list(voters));
+                emit!(info, self, "Members of the cluster are now {}", list(voters));
             }
             Notice::CheckpointMade { block } => {
-                say!(info, self, "Created a checkpoint at block [{}]", block.0);
+                emit!(info, self, "Created a checkpoint at block [{}]", block.0);
             }
             Notice::SuspectingEviction { leaderless } => self.suspecting_eviction(*leaderless),
             Notice::Evicted { number } => self.evicted(*number),
-            Notice::PulledToEviction => say!(info, self, "Pulled all blocks up to eviction block."),
+            Notice::PulledToEviction => emit!(info, self, "Pulled all blocks up to eviction block."),
             Notice::StillMember { number } => self.still_member(*number),
             Notice::UnusableConfig { number, reason } => self.unusable_config(*number, reason),
             Notice::TypeChanged { number, kind } => self.type_changed(*number, kind),
@@ -141,7 +141,7 @@ impl Notices {
 
     /// Envelopes that are saved at the end of the chain.
     pub(super) fn left(&self, waiting: usize, when: &str) {
-        say!(
+        emit!(
             warn,
             self,
             "{waiting} accepted envelopes are not in a block yet: the node keeps them and orders them {when}"
@@ -150,19 +150,19 @@ impl Notices {
 
     /// Why it is still unknown whether the channel exists.
     pub(super) fn channel_unknown(&self, text: &str) {
-        say!(info, self, "{text}");
+        emit!(info, self, "{text}");
     }
 
     fn refused(&self, ConsenterId(from): ConsenterId, reason: &str, is_repeated: bool) {
         if is_repeated {
-            say!(debug, self, "Refused a message of consenter {from}: {reason}");
+            emit!(debug, self, "Refused a message of consenter {from}: {reason}");
         } else {
-            say!(warn, self, "Refused a message of consenter {from}: {reason}");
+            emit!(warn, self, "Refused a message of consenter {from}: {reason}");
         }
     }
 
     fn type_changed(&self, BlockNumber(block): BlockNumber, kind: &str) {
-        say!(
+        emit!(
             info,
             self,
             "Block [{block}] changes the consensus type to {kind}: this chain stops ordering and will end soon"
@@ -171,7 +171,7 @@ impl Notices {
 
     fn suspecting_eviction(&self, leaderless: Duration) {
         let seconds = leaderless.as_secs_f64();
-        say!(
+        emit!(
             info,
             self,
             "Suspecting our own eviction from the channel for {seconds:.1}s"
@@ -179,20 +179,20 @@ impl Notices {
     }
 
     fn evicted(&self, BlockNumber(block): BlockNumber) {
-        say!(
+        emit!(
             warn,
             self,
             "Detected our own eviction from the channel in block [{block}]"
         );
-        say!(info, self, "Periodic check is stopping.");
+        emit!(info, self, "Periodic check is stopping.");
     }
 
     fn still_member(&self, BlockNumber(block): BlockNumber) {
-        say!(info, self, "Still a member as of config block [{block}]");
+        emit!(info, self, "Still a member as of config block [{block}]");
     }
 
     fn unusable_config(&self, BlockNumber(block): BlockNumber, reason: &str) {
-        say!(
+        emit!(
             warn,
             self,
             "The config in block [{block}] is not usable: {reason}"
@@ -201,7 +201,7 @@ impl Notices {
 
     pub(super) fn tick_overridden(&self, interval: Duration) {
         let interval = GoDuration::from_nanos(i64::try_from(interval.as_nanos()).unwrap_or(i64::MAX));
-        say!(
+        emit!(
             info,
             self,
             "TickIntervalOverride is set, overriding channel configuration tick interval to {interval}"
@@ -210,7 +210,7 @@ impl Notices {
 
     pub(super) fn slow_disk(&self, taken: Duration) {
         let seconds = taken.as_secs_f64();
-        say!(
+        emit!(
             warn,
             self,
             "WAL sync took {seconds:.1}s, more than half of the election timeout: the disk is too slow"
@@ -227,7 +227,7 @@ impl Notices {
             0 => String::new(),
             count => format!(", {count} more since the last message"),
         };
-        say!(
+        emit!(
             info,
             self,
             "Writing block [{number}] (Raft index: {}) to ledger{more}",
@@ -236,7 +236,7 @@ impl Notices {
     }
 
     pub(super) fn stopped(&self) {
-        say!(info, self, "Raft node stopped");
+        emit!(info, self, "Raft node stopped");
     }
 }
 
@@ -256,9 +256,9 @@ mod tests {
     use super::*;
     use crate::testing::logged;
 
-    fn said(say: impl FnOnce(&Notices)) -> Vec<String> {
+    fn log_lines(emit: impl FnOnce(&Notices)) -> Vec<String> {
         let notices = Notices::new(ChannelId::parse("ch1").unwrap(), ConsenterId(26));
-        let logged = logged(|| say(&notices));
+        let logged = logged(|| emit(&notices));
         logged.into_iter().map(|(_, line)| line).collect()
     }
 
@@ -306,7 +306,7 @@ mod tests {
                  node=26",
             ),
         ] {
-            assert_eq!(said(|notices| notices.notice(&notice)), [expected]);
+            assert_eq!(log_lines(|notices| notices.notice(&notice)), [expected]);
         }
     }
 
@@ -317,7 +317,7 @@ mod tests {
             ..BlockMetadata::default()
         };
         let metadata = ConsenterMetadata(metadata.encode_to_vec().into());
-        let lines = said(|notices| {
+        let lines = log_lines(|notices| {
             let mut notices = notices.clone();
             for number in 0..100 {
                 notices.writing(BlockNumber(number), &metadata, Duration::from_millis(900));
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn eviction_log_lines_appear_in_order() {
-        let lines = said(|notices| {
+        let lines = log_lines(|notices| {
             notices.suspecting_eviction(Duration::from_millis(10_040));
             notices.evicted(BlockNumber(1));
             notices.notice(&Notice::PulledToEviction);
@@ -352,7 +352,7 @@ mod tests {
 
     #[test]
     fn tick_override_is_logged_as_go_duration() {
-        let lines = said(|notices| notices.tick_overridden(Duration::from_millis(642)));
+        let lines = log_lines(|notices| notices.tick_overridden(Duration::from_millis(642)));
         let expected = "INFO TickIntervalOverride is set, overriding channel configuration tick interval to 642ms channel=ch1 \
              node=26";
         assert_eq!(lines, [expected]);

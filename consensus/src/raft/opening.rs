@@ -22,7 +22,7 @@ use crate::support::{BlockReadError, ConsenterSupport, find_block, read_block};
 use crate::wal::{Identity, LogError, LogState, LogWrite, Wal};
 
 /// Timeout for ordering accepted envelopes during a halt, when other members can continue.
-const HALT_TIME_MAX: Duration = Duration::from_secs(2);
+const HALT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Loads the initial state of a channel's chain. `metadata` is the latest block's consenter metadata. The seed and
 /// incarnation must be unique per chain, since one process may run several chains of a channel in succession. Performs
@@ -41,10 +41,10 @@ pub(super) fn open(
         .own_place(&Member::from_raft_entries(&config.consenters))
         .ok_or(HandleChainError::NotMember)?;
     let members = config.consenters.len();
-    let said = read(metadata).map_err(unusable)?;
-    let takes_over = said.is_none() && is_first_of_raft(support);
-    let said = said.or_else(|| takes_over.then(|| first_block_metadata(members)));
-    let tip = tip(support, said, members).map_err(unusable)?;
+    let recorded = read(metadata).map_err(unusable)?;
+    let takes_over = recorded.is_none() && is_first_of_raft(support);
+    let recorded = recorded.or_else(|| takes_over.then(|| first_block_metadata(members)));
+    let tip = tip(support, recorded, members).map_err(unusable)?;
     let id = consenter_ids(&tip.metadata, members)
         .map_err(unusable)?
         .get(place)
@@ -57,7 +57,7 @@ pub(super) fn open(
         id,
         tick: node.tick_override.unwrap_or(config.options.tick_interval),
         eviction_suspicion: node.eviction_suspicion,
-        halt_time: HALT_TIME_MAX,
+        halt_time: HALT_TIMEOUT,
         seed,
         incarnation,
         origin: origin.map_err(unusable)?,
@@ -229,8 +229,8 @@ fn newest_metadata(
     consenters: usize,
 ) -> Result<BlockMetadata, StateError> {
     for number in (1..=tip.0).rev().map(BlockNumber) {
-        let said = read_block_metadata(&read_block(support, number)?);
-        if let Some(metadata) = said.map_err(|error| StateError::InBlock {
+        let recorded = read_block_metadata(&read_block(support, number)?);
+        if let Some(metadata) = recorded.map_err(|error| StateError::InBlock {
             number,
             source: error.into(),
         })? {

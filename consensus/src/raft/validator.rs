@@ -35,7 +35,7 @@ pub enum RaftMetadataError {
     #[error(
         "consenter {consenter} has invalid certificate: verifying tls {side} cert{}: {}{source}",
         numbered(serial.as_deref()),
-        usual_words(source)
+        unknown_ca_prefix(source)
     )]
     Certificate {
         /// `host:port` of the consenter.
@@ -85,18 +85,18 @@ impl MetadataValidator for RaftValidator {
 }
 
 fn validate(change: &ConfigChange<'_>) -> Result<(), RaftMetadataError> {
-    let in_words = |error| match change.old {
+    let with_context = |error| match change.old {
         Some(_) => RaftMetadataError::New(Box::new(error)),
         None => error,
     };
-    let new = read(change.new).map_err(in_words)?;
+    let new = read(change.new).map_err(with_context)?;
     let members = change.old.map_or(Ok(MemberChange::None), |old| {
-        MemberChange::between(&consenters_in_force(old), &change.members.ids, &new)
+        MemberChange::between(&current_consenters(old), &change.members.ids, &new)
     });
     // If too many members change, new ones cannot be told apart; then all certificates are checked like existing ones.
     let newcomer = members.as_ref().ok().and_then(|change| change.newcomer());
-    check_certificates(change.new, &new, newcomer, change.now).map_err(in_words)?;
-    check_distinct(&new).map_err(in_words)?;
+    check_certificates(change.new, &new, newcomer, change.now).map_err(with_context)?;
+    check_distinct(&new).map_err(with_context)?;
     members?.check_quorum(new.len(), &change.members.active)?;
     Ok(())
 }
@@ -110,7 +110,7 @@ fn read(bundle: &Bundle) -> Result<Vec<Consenter>, RaftMetadataError> {
 }
 
 /// Returns the consenters of the current config. Empty if it was committed without metadata.
-fn consenters_in_force(bundle: &Bundle) -> Vec<Consenter> {
+fn current_consenters(bundle: &Bundle) -> Vec<Consenter> {
     let metadata = &bundle.orderer().consensus_type.metadata;
     let read = RaftMetadata::read(metadata, Severity::Commit);
     read.map(|metadata| metadata.consenters).unwrap_or_default()
@@ -153,7 +153,7 @@ fn numbered(serial: Option<&str>) -> String {
 }
 
 /// Tools search for this text if a certificate has no chain; details follow it.
-fn usual_words(error: &TlsCertificateError) -> &'static str {
+fn unknown_ca_prefix(error: &TlsCertificateError) -> &'static str {
     match error {
         TlsCertificateError::Chain(ChainError::UnknownAuthority { .. }) => {
             "x509: certificate signed by unknown authority: "

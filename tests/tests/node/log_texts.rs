@@ -53,7 +53,7 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
             "tests/tests/cluster/told.rs::leaders_are_logged_again_after_restart",
             "tests/tests/node/log_texts.rs::new_member_joins_without_logged_errors",
             "consensus/src/raft/core/tests/elections.rs::\
-             a_follower_says_who_is_active_when_it_or_the_members_change_and_not_again_and_again",
+             follower_logs_active_members_only_on_change",
         ],
     ),
     (

@@ -102,7 +102,7 @@ macro_rules! view {
 pub(super) use view;
 
 impl View<'_> {
-    /// Whether the config in force includes this member, under any certificate.
+    /// Whether the current config includes this member, under any certificate.
     pub(super) fn is_listed(&self) -> bool {
         self.members.ids().contains(&self.node.id())
     }

@@ -122,7 +122,7 @@ pub struct Candidate {
     pub last_term: u64,
 }
 
-/// The parts of the config in force that a chain uses.
+/// The parts of the current config that a chain uses.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigInForce {
     pub sequence: ConfigSeq,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | raft has removed it from the voters (`ledger`) | immediately |
 //! | the current config has another certificate for it | immediately: the others reject its messages |
-//! | the config in force does not list it | after two election timeouts without a leader: the others may have disconnected it before raft's change arrived |
+//! | the current config does not list it | after two election timeouts without a leader: the others may have disconnected it before raft's change arrived |
 //! | the newest config of other orderers does not list it | as soon as it has the blocks up to that config |
 //! | the channel has another consensus type | after two election timeouts, so that the others can receive the block |
 //!

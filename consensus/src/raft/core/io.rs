@@ -134,8 +134,8 @@ impl RaftCore {
         ) {
             return;
         }
-        let is_told = incoming.class != MessageClass::Heartbeat && incoming.commit > 0;
-        let status = if is_told {
+        let has_commit = incoming.class != MessageClass::Heartbeat && incoming.commit > 0;
+        let status = if has_commit {
             // After a restart, a leader's commit index may be behind the ledger.
             VotingStatus::CatchingUp(incoming.commit.max(self.members.raft_index()))
         } else {

@@ -269,7 +269,7 @@ impl Proposer<'_> {
         }
     }
 
-    /// The next single change of raft's voters towards the config in force.
+    /// The next single change of raft's voters towards the current config.
     fn next_change(&self) -> Option<VoterChange> {
         match self.node.missing {
             Some(gone) => Some(VoterChange::Remove(gone)),
@@ -277,7 +277,7 @@ impl Proposer<'_> {
         }
     }
 
-    /// Changes raft's voters to match the config in force, one at a time.
+    /// Changes raft's voters to match the current config, one at a time.
     fn change_members(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) {
         if leading.change_at.is_some() || self.apply.is_held() || self.node.transferee().is_some() {
             return;

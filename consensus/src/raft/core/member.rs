@@ -120,7 +120,7 @@ impl Membership {
         self.is_raft
     }
 
-    /// The config in force has another consensus type.
+    /// The current config has another consensus type.
     pub(super) fn leave_raft(&mut self) {
         self.is_raft = false;
     }

@@ -115,7 +115,7 @@ pub struct RaftCore {
 }
 
 impl RaftCore {
-    /// Handles an event and appends the resulting actions. `rules` are those of the config in force.
+    /// Handles an event and appends the resulting actions. `rules` are those of the current config.
     pub fn step(&mut self, event: Event, rules: &dyn Revalidate, actions: &mut Vec<Action>) {
         let ctx = &mut StepContext {
             rules: Some(rules),

@@ -366,13 +366,13 @@ impl RaftCore {
             .envelopes
             .into_iter()
             .filter(|one| one.state == EnvelopeState::Pending);
-        let anew = SavedEnvelopes {
+        let renumbered = SavedEnvelopes {
             incarnation: self.forwarding.incarnation(),
             seen: left.seen,
             envelopes: waiting.map(|one| SavedEnvelope { number: None, ..one }).collect(),
             ..SavedEnvelopes::default()
         };
-        self.restore_saved(anew, ctx);
+        self.restore_saved(renumbered, ctx);
     }
 
     /// Drops the saved envelopes after a loss of the log: the record may be outdated, and they could be ordered twice.

@@ -20,7 +20,7 @@ pub(super) struct PeerTracker {
     /// config yet.
     old_until: u64,
     /// Tick of the last message from each member.
-    heard: BTreeMap<ConsenterId, u64>,
+    last_seen: BTreeMap<ConsenterId, u64>,
     /// The last announced leader, and since which tick.
     leader: Option<ConsenterId>,
     leader_since: u64,
@@ -35,11 +35,11 @@ pub(super) struct PeerTracker {
 
 impl PeerTracker {
     pub(super) fn record_message(&mut self, from: ConsenterId, now: u64) {
-        self.heard.insert(from, now);
+        self.last_seen.insert(from, now);
     }
 
     fn was_active_since(&self, id: ConsenterId, since: u64) -> bool {
-        self.heard.get(&id).is_some_and(|tick| *tick >= since)
+        self.last_seen.get(&id).is_some_and(|tick| *tick >= since)
     }
 
     /// Whether there is a leader, as last announced.
@@ -118,21 +118,21 @@ impl PeerTracker {
     pub(super) fn recently_active(&self, view: View<'_>) -> Vec<ConsenterId> {
         let since = view.clock.now.saturating_sub(view.clock.election);
         let others = self.ids();
-        let heard = others.filter(|id| self.was_active_since(*id, since));
-        std::iter::once(view.node.id()).chain(heard).collect()
+        let active = others.filter(|id| self.was_active_since(*id, since));
+        std::iter::once(view.node.id()).chain(active).collect()
     }
 
     /// Number of recently active members, including this one.
     pub(super) fn answering(&self, view: View<'_>) -> usize {
-        let heard = self.recently_active(view);
-        view.members.ids().iter().filter(|id| heard.contains(id)).count()
+        let active = self.recently_active(view);
+        view.members.ids().iter().filter(|id| active.contains(id)).count()
     }
 
     /// The best successor: recently active, and a member of the new config too.
     pub(super) fn successor(&self, view: View<'_>) -> Option<ConsenterId> {
         let own = view.node.id();
-        let heard = self.recently_active(view);
-        let fit = heard
+        let active = self.recently_active(view);
+        let fit = active
             .into_iter()
             .filter(|id| *id != own && view.node.is_voter(*id) && view.members.ids().contains(id));
         fit.max_by_key(|id| (view.node.matched(*id), std::cmp::Reverse(*id)))
@@ -141,8 +141,8 @@ impl PeerTracker {
     /// Compares ledgers, from time to time, with a member whose messages contradict committed entries: the channel may
     /// have forked.
     pub(super) fn suspect_fork(&mut self, view: View<'_>, member: ConsenterId, ctx: &mut StepContext<'_>) {
-        let (now, pause) = (view.clock.now, 4 * view.clock.election);
-        let is_due = self.compared_at.is_none_or(|at| now - at >= pause);
+        let (now, interval) = (view.clock.now, 4 * view.clock.election);
+        let is_due = self.compared_at.is_none_or(|at| now - at >= interval);
         if let Some(with) = view.members.get(member).filter(|_| is_due) {
             self.compared_at = Some(now);
             ctx.push(Action::FindFork { with });
@@ -152,13 +152,13 @@ impl PeerTracker {
     /// Without a leader, compares ledgers with each member in turn. A member that has detected the fork has stopped,
     /// and sends no contradicting messages any more.
     pub(super) fn compare_while_leaderless(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
-        let (now, pause) = (view.clock.now, 4 * view.clock.election);
-        if self.leaderless_for(now) < pause {
+        let (now, interval) = (view.clock.now, 4 * view.clock.election);
+        if self.leaderless_for(now) < interval {
             return;
         }
         let own = view.node.id();
         let others: Vec<_> = view.members.ids().iter().filter(|id| **id != own).collect();
-        let turns = usize::try_from(now / pause).unwrap_or_default();
+        let turns = usize::try_from(now / interval).unwrap_or_default();
         if let Some(next) = turns.checked_rem(others.len()) {
             self.suspect_fork(view, *others[next], ctx);
         }

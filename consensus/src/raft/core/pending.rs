@@ -18,7 +18,7 @@ use crate::chain::{Submission, SubmissionKind};
 use crate::ticket::{TicketError, TicketId};
 
 /// Pending envelopes expire after this time.
-const PENDING_TIME_MAX: Duration = Duration::from_mins(1);
+const PENDING_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum number of local envelopes revalidated per event.
 const RECHECKS_MAX: usize = 64;
 
@@ -354,17 +354,14 @@ impl PendingQueue {
 
     /// Called each tick: drops expired envelopes.
     pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
-        let bound = view.clock.ticks_of(PENDING_TIME_MAX).max(4 * view.clock.election);
+        let bound = view.clock.ticks_of(PENDING_TIMEOUT).max(4 * view.clock.election);
         let [forwarded, others] = self.take_late(view.clock.now, bound);
-        let reason = format!(
-            "it is not in a block after {} seconds",
-            PENDING_TIME_MAX.as_secs()
-        );
+        let reason = format!("it is not in a block after {} seconds", PENDING_TIMEOUT.as_secs());
         ctx.notice_given_up(forwarded.len(), &reason);
         ctx.unknown(forwarded.into_iter().flatten().collect(), &reason);
         let reason = format!(
             "no leader accepted it within {} seconds",
-            PENDING_TIME_MAX.as_secs()
+            PENDING_TIMEOUT.as_secs()
         );
         self.drop_all(&others, reason, ctx);
     }

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! messages, active lists ─> SeenMembers ─> log        known to have never taken part ─> votes like any other
-//!            leader's word ──^  └──> told        anything else ─> no vote, but see `candidates`
+//!            leader's list ──^  └──> sent        anything else ─> no vote, but see `candidates`
 //! ```
 //!
 //! Source: ADR 017.
@@ -60,10 +60,10 @@ impl SeenMembers {
     }
 
     /// Merges the list of another member. Entries about `own` are ignored while it is known to be new.
-    fn learn(&mut self, told: &etcdraft::TakenPart, own: ConsenterId) {
+    fn learn(&mut self, reported: &etcdraft::TakenPart, own: ConsenterId) {
         let was_new = self.is_new(own);
-        self.set_known_from(told.known_from);
-        for id in told.ids.iter().take(IDS_MAX).copied().map(ConsenterId) {
+        self.set_known_from(reported.known_from);
+        for id in reported.ids.iter().take(IDS_MAX).copied().map(ConsenterId) {
             if id != own || !was_new {
                 self.see(id);
             }
@@ -100,13 +100,13 @@ impl SeenMembers {
         voting: &VotingState,
         from: ConsenterId,
         incoming: &Incoming,
-        told: Option<&etcdraft::TakenPart>,
+        reported: Option<&etcdraft::TakenPart>,
     ) {
         let own = view.node.id();
         let leads = incoming.is_of_leader() && incoming.term >= view.node.term();
         let asks = incoming.class == MessageClass::VoteRequest && voting.status() != VotingStatus::Voter;
-        if let Some(told) = told.filter(|_| leads || asks) {
-            self.learn(told, own);
+        if let Some(reported) = told.filter(|_| leads || asks) {
+            self.learn(reported, own);
         }
         if !incoming.is_not_binding() {
             self.see(from);

@@ -47,7 +47,7 @@ impl RaftCore {
         }
     }
 
-    /// Member ids in the order of the config in force, and those known to be active.
+    /// Member ids in the order of the current config, and those known to be active.
     pub fn members(&self) -> Members {
         Members {
             ids: self.members.ids().to_vec(),

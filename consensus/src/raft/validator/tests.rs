@@ -37,7 +37,7 @@ fn with_metadata(bundle: &Bundle, change: impl FnOnce(&mut ConfigMetadata)) -> B
     })
 }
 
-fn judge(old: Option<&Bundle>, new: &Bundle, active: &[u64]) -> Result<(), String> {
+fn check_change(old: Option<&Bundle>, new: &Bundle, active: &[u64]) -> Result<(), String> {
     let members = Members {
         ids: [1, 2, 3].map(ConsenterId).to_vec(),
         active: active.iter().copied().map(ConsenterId).collect(),
@@ -74,17 +74,17 @@ fn update_without_member_change_needs_no_live_members() {
         metadata.consenters[0].host = "elsewhere".to_owned();
         metadata.options.as_mut().unwrap().election_tick = 20;
     });
-    assert_eq!(judge(Some(&old), &new, &[]), Ok(()));
-    assert_eq!(judge(None, &new, &[]), Ok(()));
+    assert_eq!(check_change(Some(&old), &new, &[]), Ok(()));
+    assert_eq!(check_change(None, &new, &[]), Ok(()));
 }
 
 #[test]
 fn adding_member_requires_live_quorum_of_new_set() {
     let old = raft_three();
     let new = with_metadata(&old, |metadata| metadata.consenters.push(fourth()));
-    assert_eq!(judge(Some(&old), &new, &[1, 2, 3]), Ok(()));
+    assert_eq!(check_change(Some(&old), &new, &[1, 2, 3]), Ok(()));
     assert_eq!(
-        judge(Some(&old), &new, &[1, 2]).unwrap_err(),
+        check_change(Some(&old), &new, &[1, 2]).unwrap_err(),
         "2 out of 3 nodes are alive, configuration will result in quorum loss: to add one, 3 of the 4 consenters that \
          there would be must be alive, 2 are known to be"
     );
@@ -122,7 +122,7 @@ fn each_fault_is_named() {
         ),
     ];
     for (change, expected) in cases {
-        let error = judge(Some(&old), &with_metadata(&old, change), &[1, 2, 3]).unwrap_err();
+        let error = check_change(Some(&old), &with_metadata(&old, change), &[1, 2, 3]).unwrap_err();
         assert!(error.starts_with(expected), "{error}");
     }
 }
@@ -132,7 +132,7 @@ fn metadata_may_not_be_emptied() {
     let old = raft_three();
     let new = with_type(&old, |consensus| consensus.metadata.clear());
     assert!(
-        judge(Some(&old), &new, &[1, 2, 3])
+        check_change(Some(&old), &new, &[1, 2, 3])
             .unwrap_err()
             .starts_with("invalid new config metadata: etcdraft metadata is empty")
     );
@@ -143,14 +143,14 @@ fn expired_certificate_is_tolerated_for_existing_members() {
     let expired = || consenter("o9.ord.vec.test", "crypto/extra/tls-expired/cert.pem");
     let old = raft_three();
     let new = with_metadata(&old, |metadata| metadata.consenters.push(expired()));
-    let error = judge(Some(&old), &new, &[1, 2, 3]).unwrap_err();
+    let error = check_change(Some(&old), &new, &[1, 2, 3]).unwrap_err();
     assert!(
         error.contains("o9.ord.vec.test:7050") && error.contains("has expired"),
         "{error}"
     );
     // The same consenter, there from the beginning.
-    assert_eq!(judge(Some(&new), &new, &[]), Ok(()));
-    assert_eq!(judge(None, &new, &[]), Ok(()));
+    assert_eq!(check_change(Some(&new), &new, &[]), Ok(()));
+    assert_eq!(check_change(None, &new, &[]), Ok(()));
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn join_config_errors_omit_the_update_prefix() {
         metadata.options.as_mut().unwrap().heartbeat_tick = 10;
     });
     assert_eq!(
-        judge(None, &new, &[]).unwrap_err(),
+        check_change(None, &new, &[]).unwrap_err(),
         "ElectionTick (10) must be greater than HeartbeatTick (10)"
     );
 }
@@ -176,7 +176,7 @@ fn migration_to_bft_requires_organisation_endpoints() {
     }
     let without = Bundle::new(old.channel_id().clone(), config).unwrap();
     let new = with_type(&without, |consensus| consensus.r#type = "BFT".to_owned());
-    let told = judge(Some(&without), &new, &[]).unwrap_err();
+    let told = check_change(Some(&without), &new, &[]).unwrap_err();
     let expected = "illegal orderer config detected during consensus metadata validation: endpoints of org OrdererOrg \
                     are missing";
     assert!(told.starts_with(expected), "{told}");
@@ -187,6 +187,6 @@ fn next_consensus_type_is_left_to_maintenance_checks() {
     let old = raft_three();
     for kind in ["solo", "hesse", "BFT"] {
         let new = with_type(&old, |consensus| kind.clone_into(&mut consensus.r#type));
-        assert_eq!(judge(Some(&old), &new, &[]), Ok(()), "{kind}");
+        assert_eq!(check_change(Some(&old), &new, &[]), Ok(()), "{kind}");
     }
 }

@@ -27,20 +27,20 @@ impl EngineLog {
     /// hold live but unreadable data. Returns the remaining state.
     pub(super) fn mark_lost(&self, channel: &ChannelId, why: &str) -> Result<LogState, LogError> {
         let mut state = self.state();
-        let Some(damaged) = state.channels.remove(channel) else {
+        let Some(corrupt) = state.channels.remove(channel) else {
             return Ok(LogState::default());
         };
-        let left = read_records(&self.engine, damaged).without_entries(why);
+        let left = read_records(&self.engine, corrupt).without_entries(why);
         // Use a new channel number so that no old data can reappear.
         let mut batch = Batch::new(&state.channels, state.next, LogBatch::default());
         let added = batch.add(channel, &LogWrite::of_records(&left));
         let (mut items, changes) = batch.finish();
-        for group in [damaged.log(), damaged.checkpoint()] {
+        for group in [corrupt.log(), corrupt.checkpoint()] {
             items.add_command(group, Command::Clean);
         }
         let added = added.map_err(|error| LogError::failed(&self.folder, error));
         if let Err(error) = added.and_then(|()| state.commit(&self.engine, &self.folder, &mut items)) {
-            state.channels.insert(channel.clone(), damaged);
+            state.channels.insert(channel.clone(), corrupt);
             return Err(error);
         }
         state.apply(changes);

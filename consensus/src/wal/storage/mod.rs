@@ -138,14 +138,14 @@ impl EngineLog {
     /// Fails if another process has the log open, or on an I/O error. See [`BrokenLog`] for the effect on channels.
     pub fn open(wal_dir: &Path, snap_dir: &Path) -> Result<Self, LogError> {
         let open = || Self::open_with(wal_dir, snap_dir, FILE_SIZE, PURGE_THRESHOLD);
-        let (log, damage) = match open() {
-            Err(damage @ LogError::Corrupt { .. }) => {
-                lost::move_aside(&wal_dir.join(FOLDER), &damage)?;
-                (open()?, damage.to_string())
+        let (log, corruption) = match open() {
+            Err(corruption @ LogError::Corrupt { .. }) => {
+                lost::move_aside(&wal_dir.join(FOLDER), &corruption)?;
+                (open()?, corruption.to_string())
             }
             opened => (opened?, "the node stopped while creating a new log".to_owned()),
         };
-        log.record_loss_of_all(&damage)?;
+        log.record_loss_of_all(&corruption)?;
         log.recognise(&log.folder)?;
         Ok(log)
     }

@@ -70,7 +70,7 @@ impl World {
         self.submit_as(id, submission)
     }
 
-    pub(super) fn told(&self, id: u64, ticket: u64) -> Option<Outcome> {
+    pub(super) fn ticket_outcome(&self, id: u64, ticket: u64) -> Option<Outcome> {
         self.nodes[&id].told.get(&ticket).cloned()
     }
 

@@ -146,7 +146,7 @@ fn member_stays_two_election_timeouts_after_type_change() {
     world.step(1, Event::Tick);
     assert_eq!(world.nodes[&1].ended, Some(Action::End(Ended::OtherType)));
     // The next chain orders envelopes that arrived too late for this one.
-    assert_eq!(world.told(1, late), None);
+    assert_eq!(world.ticket_outcome(1, late), None);
     let last = world.core(1).last_write(Vec::new()).unwrap();
     assert_eq!(last.saved.unwrap().waiting(), 1);
 }

@@ -58,6 +58,6 @@ fn invariant_violation_stops_member_before_sending() {
         panic!("the member is still running");
     };
     assert!(reason.starts_with("the term goes back from 1000 to "), "{reason}");
-    assert!(matches!(world.told(leader, waiting), Some(Err(_))));
+    assert!(matches!(world.ticket_outcome(leader, waiting), Some(Err(_))));
     assert!(!world.wire.iter().any(|(from, ..)| *from == leader));
 }

@@ -155,7 +155,7 @@ fn lagging_member_installs_snapshot_and_pulls_blocks() {
     assert!(world.core(behind).node.window().base().index > 3, "by its state");
     let ticket = world.submit(behind, "after");
     world.tick(2);
-    assert_eq!(world.told(behind, ticket), Some(Ok(BlockNumber(31))));
+    assert_eq!(world.ticket_outcome(behind, ticket), Some(Ok(BlockNumber(31))));
     world.assert_no_fork();
 }
 
@@ -175,7 +175,7 @@ fn restarted_leader_can_send_snapshot_immediately() {
     assert_eq!(world.names(behind).len(), 30);
     let ticket = world.submit(behind, "after");
     world.tick(2);
-    assert_eq!(world.told(behind, ticket), Some(Ok(BlockNumber(31))));
+    assert_eq!(world.ticket_outcome(behind, ticket), Some(Ok(BlockNumber(31))));
     world.assert_no_fork();
 }
 
@@ -247,7 +247,7 @@ fn forwarded_envelope_is_found_in_blocks_pulled_for_snapshot() {
     let (mut world, behind, ticket) = handed_before_a_state_is_taken_over(true);
     world.tick(5);
     assert!(world.core(behind).node.window().base().index > 3, "by its state");
-    let told = world.told(behind, ticket).unwrap().unwrap();
+    let told = world.ticket_outcome(behind, ticket).unwrap().unwrap();
     let names = world.names(behind);
     assert!(
         names[usize::try_from(told.0).unwrap() - 1].contains(&"handed".to_owned()),
@@ -276,7 +276,7 @@ fn forwarded_envelope_is_found_when_block_precedes_snapshot() {
     world.elect();
     world.tick(4 * ELECTION);
     assert!(world.core(behind).node.window().base().index > 3, "by its state");
-    assert!(world.told(behind, ticket).unwrap().is_ok());
+    assert!(world.ticket_outcome(behind, ticket).unwrap().is_ok());
     let all = world.names(behind).concat();
     assert_eq!(all.iter().filter(|name| *name == "handed").count(), 1);
 }
@@ -285,7 +285,7 @@ fn forwarded_envelope_is_found_when_block_precedes_snapshot() {
 fn undelivered_envelope_is_forwarded_again_after_snapshot() {
     let (mut world, behind, ticket) = handed_before_a_state_is_taken_over(false);
     world.tick(4 * ELECTION);
-    let told = world.told(behind, ticket).unwrap().unwrap();
+    let told = world.ticket_outcome(behind, ticket).unwrap().unwrap();
     assert!(told.0 > 30, "{told:?}");
     let all = world.names(behind).concat();
     assert_eq!(all.iter().filter(|name| *name == "handed").count(), 1);
@@ -344,7 +344,7 @@ fn copied_log_blocks_startup_until_accepted() {
     world.start(copied).unwrap();
     let ticket = world.submit(copied, "after");
     world.tick(2);
-    assert!(world.told(copied, ticket).unwrap().is_ok());
+    assert!(world.ticket_outcome(copied, ticket).unwrap().is_ok());
 }
 
 #[test]
@@ -476,7 +476,7 @@ fn halting_leader_orders_pending_and_transfers_leadership() {
     world.run();
     world.halt(leader);
     world.run();
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&leader].ended, Some(Action::End(Ended::Halted)));
     world.crash(leader);
     assert!(world.leader().is_some(), "at once");
@@ -491,7 +491,7 @@ fn halting_follower_waits_for_forwarded_envelopes() {
     assert_eq!(world.nodes[&follower].ended, None);
     assert!(!world.core(follower).accepts());
     world.tick(2);
-    assert_eq!(world.told(follower, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(follower, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&follower].ended, Some(Action::End(Ended::Halted)));
 }
 
@@ -505,7 +505,7 @@ fn halting_single_member_orders_accepted_envelopes() {
     assert_eq!(world.nodes[&1].ended, None);
     world.nodes.get_mut(&1).unwrap().is_ledger_slow = false;
     world.run();
-    assert_eq!(world.told(1, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(1, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&1].ended, Some(Action::End(Ended::Halted)));
 }
 
@@ -522,7 +522,7 @@ fn a_failed_write_breaks_the_chain_and_leaves_its_envelopes_unknown() {
     world.step(1, Event::WriteFailed(error.clone()));
     for ticket in tickets {
         assert!(matches!(
-            world.told(1, ticket),
+            world.ticket_outcome(1, ticket),
             Some(Err(TicketError::Unknown { .. }))
         ));
     }

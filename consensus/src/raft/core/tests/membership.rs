@@ -11,7 +11,7 @@ fn a_member_is_added_and_catches_up() {
     world.tick(1);
     let ticket = world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(3);
-    assert_eq!(world.told(1, ticket), Some(Ok(BlockNumber(2))));
+    assert_eq!(world.ticket_outcome(1, ticket), Some(Ok(BlockNumber(2))));
     assert_eq!(world.metadata(1).consenter_ids, [1, 2, 3, 4]);
     assert_eq!(world.metadata(1).next_consenter_id, 5);
     assert_eq!(voters(&world, 1), [1, 2, 3, 4]);
@@ -49,7 +49,7 @@ fn a_member_is_removed_and_the_chain_on_it_ends() {
     let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != gone).collect();
     let ticket = world.reconfigure(gone, consenters(&rest), "remove");
     world.tick(3);
-    assert_eq!(world.told(gone, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(gone, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&gone].ended, Some(Action::End(Ended::NotMember)));
     assert_eq!(voters(&world, leader), rest);
     assert_eq!(world.metadata(leader).consenter_ids, rest);
@@ -66,7 +66,7 @@ fn a_leader_hands_over_before_it_is_removed() {
     let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     let ticket = world.reconfigure(leader, consenters(&rest), "remove");
     world.tick(5);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&leader].ended, Some(Action::End(Ended::NotMember)));
     world.crash(leader);
     assert!(rest.contains(&world.elect()));
@@ -85,7 +85,7 @@ fn a_rotated_certificate_keeps_the_id_and_changes_no_voters() {
     let follower = world.follower();
     let ticket = world.reconfigure(follower, list, "rotate");
     world.tick(4);
-    assert_eq!(world.told(follower, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(follower, ticket), Some(Ok(BlockNumber(1))));
     assert_ne!(world.leader(), Some(leader), "it transferred leadership first");
     assert_eq!(world.metadata(leader).consenter_ids, [1, 2, 3]);
     assert_eq!(world.metadata(leader).next_consenter_id, 4);
@@ -105,7 +105,7 @@ fn a_lone_member_orders_its_own_rotation() {
     list[0].client_tls_cert = "renewed".into();
     let ticket = world.reconfigure(1, list, "rotate");
     world.tick(1);
-    assert_eq!(world.told(1, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(1, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&1].ended, Some(Action::End(Ended::NotMember)));
 }
 
@@ -114,7 +114,7 @@ fn one_member_grows_to_two_while_the_second_is_not_up() {
     let mut world = World::running(&[1]);
     let ticket = world.reconfigure(1, consenters(&[1, 2]), "add 2");
     world.tick(1);
-    assert_eq!(world.told(1, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(1, ticket), Some(Ok(BlockNumber(1))));
     world.tick(3 * ELECTION);
     assert_eq!(world.leader(), None);
     assert!(world.nodes[&1].notices.contains(&Notice::NoLeader { members: 2 }));
@@ -157,10 +157,10 @@ fn invalidated_envelope_is_dropped_and_reported_by_owner() {
     world.cut.clear();
     let ticket = world.reconfigure(leader, consenters(&[1, 2, 3]), "same");
     world.tick(2);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     let reason = "bad is refused".to_owned();
     assert_eq!(
-        world.told(follower, late),
+        world.ticket_outcome(follower, late),
         Some(Err(TicketError::Dropped { reason }))
     );
     world.tick(3 * ELECTION);
@@ -180,7 +180,7 @@ fn revalidating_accepted_update_ignores_member_liveness() {
     let tickets = ["first", "second"].map(|name| world.reconfigure(owner, consenters(&[1, 2, 3]), name));
     world.tick(3);
     for (ticket, number) in tickets.into_iter().zip(1..) {
-        assert_eq!(world.told(owner, ticket), Some(Ok(BlockNumber(number))));
+        assert_eq!(world.ticket_outcome(owner, ticket), Some(Ok(BlockNumber(number))));
     }
 }
 

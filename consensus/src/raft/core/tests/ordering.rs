@@ -7,7 +7,7 @@ fn a_block_reaches_every_ledger_with_the_same_metadata() {
     let leader = world.leader().unwrap();
     let ticket = world.submit(leader, "a");
     world.tick(1);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     for id in [1, 2, 3] {
         assert_eq!(world.names(id), [["a"]]);
         let metadata = world.metadata(id);
@@ -24,7 +24,10 @@ fn follower_submission_is_ordered_by_leader() {
     world.tick(2);
     assert_eq!(world.names(1), [["a"], ["b"], ["c"]]);
     for (ticket, number) in tickets.into_iter().zip(1..) {
-        assert_eq!(world.told(follower, ticket), Some(Ok(BlockNumber(number))));
+        assert_eq!(
+            world.ticket_outcome(follower, ticket),
+            Some(Ok(BlockNumber(number)))
+        );
     }
 }
 
@@ -75,7 +78,7 @@ fn accepted_envelope_survives_leader_failure() {
     world.cut.clear();
     world.elect();
     world.tick(2);
-    assert_eq!(world.told(follower, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(follower, ticket), Some(Ok(BlockNumber(1))));
     world.start(leader).unwrap();
     world.tick(3);
     assert_eq!(world.names(leader), [["a"]]);
@@ -93,7 +96,7 @@ fn deposed_leader_forwards_its_envelopes_to_successor() {
     world.cut.clear();
     world.elect();
     world.tick(3);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.names(1), [["a"]]);
     world.assert_no_fork();
 }
@@ -126,8 +129,11 @@ fn envelopes_lost_with_stream_are_resent() {
     assert_eq!(world.names(leader), [[""; 0]; 0], "the gap is seen");
     world.tick(2 * ELECTION + 1);
     assert_eq!(world.names(leader), [["a"], ["b"], ["c"]]);
-    assert_eq!(world.told(follower, tickets[0]), Some(Ok(BlockNumber(1))));
-    assert_eq!(world.told(follower, late), Some(Ok(BlockNumber(3))));
+    assert_eq!(
+        world.ticket_outcome(follower, tickets[0]),
+        Some(Ok(BlockNumber(1)))
+    );
+    assert_eq!(world.ticket_outcome(follower, late), Some(Ok(BlockNumber(3))));
 }
 
 #[test]
@@ -146,13 +152,13 @@ fn messages_wait_for_their_writes_to_be_durable() {
     let ticket = world.submit(leader, "a");
     world.tick(3);
     assert_eq!(
-        world.told(leader, ticket),
+        world.ticket_outcome(leader, ticket),
         None,
         "one log of three is no majority"
     );
     world.nodes.get_mut(&slow).unwrap().is_log_slow = false;
     world.tick(1);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
 }
 
 #[test]
@@ -164,13 +170,13 @@ fn a_leader_commits_with_the_others_while_its_own_disk_is_slow() {
     world.tick(2);
     assert_eq!(world.names(world.follower()), [["a"]]);
     assert_eq!(
-        world.told(leader, ticket),
+        world.ticket_outcome(leader, ticket),
         None,
         "it applies only what it has in its own log"
     );
     world.nodes.get_mut(&leader).unwrap().is_log_slow = false;
     world.tick(1);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
 }
 
 #[test]
@@ -276,7 +282,7 @@ fn a_dropped_envelope_leaves_no_hole_in_the_numbers() {
     world.reconfigure(leader, consenters(&[1, 2, 3]), "same");
     world.tick(2);
     assert!(matches!(
-        world.told(follower, dropped),
+        world.ticket_outcome(follower, dropped),
         Some(Err(TicketError::Dropped { .. }))
     ));
     world.submit(follower, "a");
@@ -293,7 +299,7 @@ fn envelope_does_not_match_block_from_before_forwarding() {
     world.tick(1);
     let again = world.submit(follower, "a");
     world.tick(1);
-    assert_eq!(world.told(follower, again), Some(Ok(BlockNumber(2))));
+    assert_eq!(world.ticket_outcome(follower, again), Some(Ok(BlockNumber(2))));
 }
 
 #[test]
@@ -303,8 +309,14 @@ fn identical_envelopes_resolve_oldest_first() {
     let tickets = ["same", "same"].map(|name| world.submit(follower, name));
     world.tick(2);
     assert_eq!(world.names(follower), [["same"], ["same"]]);
-    assert_eq!(world.told(follower, tickets[0]), Some(Ok(BlockNumber(1))));
-    assert_eq!(world.told(follower, tickets[1]), Some(Ok(BlockNumber(2))));
+    assert_eq!(
+        world.ticket_outcome(follower, tickets[0]),
+        Some(Ok(BlockNumber(1)))
+    );
+    assert_eq!(
+        world.ticket_outcome(follower, tickets[1]),
+        Some(Ok(BlockNumber(2)))
+    );
 }
 
 #[test]
@@ -319,7 +331,7 @@ fn envelope_expires_after_a_minute_without_leader() {
     world.tick(601);
     let reason = "no leader accepted it within 60 seconds".to_owned();
     assert_eq!(
-        world.told(leader, ticket),
+        world.ticket_outcome(leader, ticket),
         Some(Err(TicketError::Dropped { reason }))
     );
 }
@@ -336,10 +348,14 @@ fn leader_is_notified_of_skipped_sequence_numbers() {
     world.cut.clear();
     world.submit(leader, "equal");
     world.run();
-    assert!(matches!(world.told(sender, equal), Some(Ok(_))));
-    assert_eq!(world.told(sender, after), None, "it was lost on its way");
+    assert!(matches!(world.ticket_outcome(sender, equal), Some(Ok(_))));
+    assert_eq!(
+        world.ticket_outcome(sender, after),
+        None,
+        "it was lost on its way"
+    );
     world.tick(3 * ELECTION);
-    assert!(matches!(world.told(sender, after), Some(Ok(_))));
+    assert!(matches!(world.ticket_outcome(sender, after), Some(Ok(_))));
     assert_eq!(world.names(sender).concat(), ["equal", "after"]);
     world.assert_no_fork();
 }

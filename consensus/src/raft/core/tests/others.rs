@@ -112,5 +112,5 @@ fn envelopes_sent_to_foreign_leader_are_resent_to_successor() {
     let next = world.elect();
     world.tick(1);
     world.fire(next);
-    assert_eq!(world.told(follower, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(follower, ticket), Some(Ok(BlockNumber(1))));
 }

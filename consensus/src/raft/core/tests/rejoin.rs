@@ -22,7 +22,10 @@ fn order_everywhere(world: &mut World, name: &str) {
     for id in [1, 2, 3] {
         let ticket = world.submit(id, &format!("{name} {id}"));
         world.tick(3);
-        assert!(matches!(world.told(id, ticket), Some(Ok(_))), "node {id}");
+        assert!(
+            matches!(world.ticket_outcome(id, ticket), Some(Ok(_))),
+            "node {id}"
+        );
     }
     world.assert_no_fork();
 }

@@ -80,7 +80,7 @@ fn competing_self_removals_do_not_transfer_leadership_forever() {
         (id, world.reconfigure(id, stays, &format!("without {id}")))
     });
     world.tick(3 * ELECTION);
-    let told = tickets.map(|(id, ticket)| world.told(id, ticket));
+    let told = tickets.map(|(id, ticket)| world.ticket_outcome(id, ticket));
     assert!(told.contains(&Some(Ok(BlockNumber(1)))), "{told:?}");
     world.assert_no_fork();
 }

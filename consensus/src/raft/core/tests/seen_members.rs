@@ -27,7 +27,7 @@ fn assert_orders_soon(world: &mut World, id: u64) {
     assert!(world.leader().is_some(), "{:?}", world.core(id).status());
     let ticket = world.submit(id, "after");
     world.tick(3);
-    assert!(matches!(world.told(id, ticket), Some(Ok(_))));
+    assert!(matches!(world.ticket_outcome(id, ticket), Some(Ok(_))));
     assert_eq!(world.names(id).last().unwrap(), &["after"]);
     world.assert_no_fork();
 }
@@ -259,7 +259,7 @@ fn wiped_member_cannot_undo_committed_block() {
     while world.deliver() {}
     world.cut.insert((wiped, holder));
     world.run();
-    assert_eq!(world.told(wiped, ticket), Some(Ok(BlockNumber(2))));
+    assert_eq!(world.ticket_outcome(wiped, ticket), Some(Ok(BlockNumber(2))));
     wipe(&mut world, wiped);
     world.cut.clear();
 
@@ -362,7 +362,7 @@ fn wiped_member_ignores_genesis_member_count() {
         world.elect();
         let ticket = world.submit(1, "acknowledged");
         world.tick(2 * ELECTION);
-        assert!(matches!(world.told(1, ticket), Some(Ok(_))));
+        assert!(matches!(world.ticket_outcome(1, ticket), Some(Ok(_))));
 
         // 3 is down. 1 has a new disk, and joins with the genesis block. 2 comes back.
         world.crash(3);

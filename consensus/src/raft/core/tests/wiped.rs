@@ -206,7 +206,7 @@ fn wiped_member_refuses_candidate_with_unapplied_member_change() {
     world.tick(2);
     let ticket = world.submit(wiped, "acknowledged");
     world.tick(2);
-    assert!(matches!(world.told(wiped, ticket), Some(Ok(_))));
+    assert!(matches!(world.ticket_outcome(wiped, ticket), Some(Ok(_))));
 
     world.crash(holder);
     world.crash(4);
