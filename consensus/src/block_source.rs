@@ -68,7 +68,7 @@ impl Fork {
         let (own, other) = (hex::encode(self.own), hex::encode(self.other));
         let reason = format!(
             "the channel has two histories, both signed: block {number} has hash {own} here and {other} at {source}; \
-             next: decide which one stays, and begin anew on the nodes that have the other one \
+             next: choose the history to keep, and reset the nodes that have the other one \
              (docs/operating/recover.md)"
         );
         WriteError { number: next, reason }

@@ -27,7 +27,7 @@ pub(super) struct ObservedState {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Violation {
-    #[error("the term goes back from {0} to {1}")]
+    #[error("the term decreased from {0} to {1}")]
     TermDecreased(u64, u64),
     #[error("votes for {first} and for {second} in term {term}")]
     TwoVotes { first: u64, second: u64, term: u64 },
@@ -37,9 +37,9 @@ pub(super) enum Violation {
         second: ConsenterId,
         term: u64,
     },
-    #[error("entry {0} was committed, now only {1} is")]
+    #[error("the commit index decreased from {0} to {1}")]
     CommitDecreased(u64, u64),
-    #[error("entry {} is applied, {} committed, and {} the last one", .0.applied, .0.hard_state.commit, .0.last)]
+    #[error("indexes are out of order: applied {}, commit {}, last {}", .0.applied, .0.hard_state.commit, .0.last)]
     IndexOrder(ObservedState),
 }
 

@@ -356,7 +356,10 @@ impl PendingQueue {
     pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
         let bound = view.clock.ticks_of(PENDING_TIMEOUT).max(4 * view.clock.election);
         let [forwarded, others] = self.take_late(view.clock.now, bound);
-        let reason = format!("it is not in a block after {} seconds", PENDING_TIMEOUT.as_secs());
+        let reason = format!(
+            "the envelope was not seen in a block within {} seconds",
+            PENDING_TIMEOUT.as_secs()
+        );
         ctx.notice_given_up(forwarded.len(), &reason);
         ctx.unknown(forwarded.into_iter().flatten().collect(), &reason);
         let reason = format!(

@@ -162,7 +162,7 @@ impl RaftCore {
                 "the channel has blocks, but this member has no log: it takes part as soon as there is a leader"
             }
             VotingStatus::CommitUnknown if is_led => {
-                "this member started without a log and cannot be elected yet: with the next block the leader says \
+                "this member started without a log and cannot be elected yet: with the next block the leader reports \
                  which entries it needs"
             }
             VotingStatus::CommitUnknown => "this member started without a log and is waiting for a leader",

@@ -219,7 +219,7 @@ impl ChannelQuery {
         let told: Vec<_> = told.collect();
         let endpoints: Vec<_> = heights.endpoints.iter().map(ToString::to_string).collect();
         let waiting = format!(
-            "Waiting for {who} to say whether the channel still exists: {}",
+            "Waiting for {who} to report whether the channel still exists: {}",
             told.join(", ")
         );
         if endpoints.is_empty() {
@@ -418,7 +418,7 @@ mod tests {
     #[test]
     fn wait_message_names_the_awaited_consenters() {
         let text = question(4, None).waits_for(&heights(&[1], &[Some(1), Some(0), None]));
-        let expected = "Waiting for a majority of the consenters to say whether the channel still exists: o1:7050 has \
+        let expected = "Waiting for a majority of the consenters to report whether the channel still exists: o1:7050 has \
                         height 1, o2:7050 has no such channel, o3:7050 does not answer; heights by other addresses: [1]";
         assert_eq!(text, expected);
     }

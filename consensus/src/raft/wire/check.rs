@@ -36,7 +36,7 @@ pub(in crate::raft) enum Refusal {
     Decode(#[from] prost::DecodeError),
     #[error("message claims to be from {claimed}, but its sender is {from}")]
     WrongSender { claimed: u64, from: ConsenterId },
-    #[error("message is for {to}, this is {own}")]
+    #[error("message is addressed to member {to}, but this is member {own}")]
     WrongAddressee { to: ConsenterId, own: ConsenterId },
     #[error("message type {0} is not one that members send each other")]
     Type(i32),
@@ -69,12 +69,14 @@ pub(in crate::raft) enum Refusal {
     Surplus,
     #[error("snapshot {0}")]
     Snapshot(&'static str),
-    #[error("it confirms entry {index}, but this leader's last entry is {last}")]
+    #[error("the follower acknowledges entry {index}, but this leader's last entry is {last}")]
     Unsent { index: u64, last: u64 },
-    #[error("it confirms entry {index} of term {term}, but this leader's is of term {own}")]
+    #[error(
+        "the follower acknowledges entry {index} of term {term}, but this leader's entry is of term {own}"
+    )]
     OtherEntry { index: u64, term: u64, own: u64 },
     /// Not the sender's fault.
-    #[error("the leader presumes entry {commit}, the last one here is {last}")]
+    #[error("the leader's commit index is {commit}, but the local log ends at entry {last}")]
     Lost { commit: u64, last: u64 },
 }
 
@@ -336,11 +338,11 @@ fn check_snapshot(message: &raftpb::Message) -> CheckResult {
     }
     check_voters(metadata.conf_state.as_ref())?;
     let block = block_of(snapshot.data.clone().unwrap_or_default());
-    block.map(drop).ok_or(Refusal::Snapshot("holds no block"))
+    block.map(drop).ok_or(Refusal::Snapshot("contains no block"))
 }
 
 fn check_voters(state: Option<&raftpb::ConfState>) -> CheckResult {
-    let state = state.ok_or(Refusal::Snapshot("names no voters"))?;
+    let state = state.ok_or(Refusal::Snapshot("lists no voters"))?;
     let mut voters = state.voters.clone();
     voters.sort_unstable();
     voters.dedup();

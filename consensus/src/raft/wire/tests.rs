@@ -316,7 +316,10 @@ fn mismatched_sender_id_is_refused() {
 #[test]
 fn a_message_to_another_id_is_refused() {
     let heartbeat = message(Type::Heartbeat, |heartbeat| heartbeat.to = 5);
-    assert_eq!(refusal(&heartbeat), "message is for 5, this is 1");
+    assert_eq!(
+        refusal(&heartbeat),
+        "message is addressed to member 5, but this is member 1"
+    );
 }
 
 #[test]
@@ -572,7 +575,7 @@ fn malformed_snapshots_are_refused() {
         (Some(Snapshot::default()), "snapshot has no metadata"),
         (Some(no_index), "snapshot has an index out of range"),
         (Some(future), "snapshot has a term out of range"),
-        (Some(no_block), "snapshot holds no block"),
+        (Some(no_block), "snapshot contains no block"),
         (Some(learners), "snapshot is in the middle of a change of members"),
         (
             Some(snapshot(&[])),

@@ -13,7 +13,7 @@ const EIO: i32 = 5;
 
 #[derive(Debug, thiserror::Error)]
 enum EnginePanic {
-    #[error("the disk failed while the raft log was written: {0}")]
+    #[error("disk error while writing the raft log: {0}")]
     Disk(String),
     #[error("the engine panicked: {0}")]
     Other(String),

@@ -44,7 +44,7 @@ impl EngineLog {
             return Err(error);
         }
         state.apply(changes);
-        tracing::error!(%channel, "the raft log of the channel cannot be read, and counts as lost: {why}");
+        tracing::error!(%channel, "the raft log of the channel cannot be read, and is marked as lost: {why}");
         Ok(left)
     }
 

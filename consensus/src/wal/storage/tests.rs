@@ -598,7 +598,7 @@ fn failed_sync_reports_the_os_error() {
         Ok(())
     });
     let reason = broken.unwrap_err().to_string();
-    let told = "the disk failed while the raft log was written: Input/output error";
+    let told = "disk error while writing the raft log: Input/output error";
     assert!(reason.ends_with(told), "{reason}");
 }
 

@@ -25,13 +25,13 @@ enum EntryError {
     Decode(#[from] prost::DecodeError),
     #[error("its block has no header")]
     NoHeader,
-    #[error("the log continues with block {next}, the ledger ends with block {tip}")]
+    #[error("the log continues with block {next}, but the ledger ends with block {tip}")]
     Gap { next: u64, tip: u64 },
     #[error("fork: the log has {}, the ledger has {}", hex::encode(.log), hex::encode(.ledger))]
     OtherTip { log: Hash, ledger: Hash },
-    #[error("fork: the log links it to {}, and has {} before it", hex::encode(.link), hex::encode(.previous))]
+    #[error("fork: the block's previous hash is {}, but the preceding block in the log has hash {}", hex::encode(.link), hex::encode(.previous))]
     BrokenLink { link: Bytes, previous: Hash },
-    #[error("fork: the log links it to {}, the ledger ends with {}", hex::encode(.link), hex::encode(.tip))]
+    #[error("fork: the block's previous hash is {}, but the ledger's last block has hash {}", hex::encode(.link), hex::encode(.tip))]
     NotAfterTip { link: Bytes, tip: Hash },
 }
 

@@ -23,13 +23,13 @@ fn each_invariant_violation_is_reported() {
     ];
     let next = observed(3, 2, 6, 1);
     for (bad, text) in [
-        (observed(1, 1, 6, 3), "the term goes back from 2 to 1"),
+        (observed(1, 1, 6, 3), "the term decreased from 2 to 1"),
         (observed(2, 2, 6, 3), "votes for 1 and for 2 in term 2"),
         (observed(2, 1, 6, 1), "3 and 1 lead in term 2"),
-        (observed(2, 1, 5, 3), "entry 6 was committed, now only 5 is"),
+        (observed(2, 1, 5, 3), "the commit index decreased from 6 to 5"),
         (
             observed(2, 1, 10, 3),
-            "entry 4 is applied, 10 committed, and 9 the last one",
+            "indexes are out of order: applied 4, commit 10, last 9",
         ),
     ] {
         let mut invariants = Invariants::default();
@@ -57,7 +57,7 @@ fn invariant_violation_stops_member_before_sending() {
     let Some(Action::Broken { reason }) = &world.nodes[&leader].ended else {
         panic!("the member is still running");
     };
-    assert!(reason.starts_with("the term goes back from 1000 to "), "{reason}");
+    assert!(reason.starts_with("the term decreased from 1000 to "), "{reason}");
     assert!(matches!(world.ticket_outcome(leader, waiting), Some(Err(_))));
     assert!(!world.wire.iter().any(|(from, ..)| *from == leader));
 }

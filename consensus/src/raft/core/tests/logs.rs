@@ -545,7 +545,10 @@ fn a_block_that_does_not_link_to_the_ledger_is_a_fork() {
         panic!("it wrote the block");
     };
     let text = error.to_string();
-    assert!(text.contains("entry 5: fork: the log links it to "), "{text}");
+    assert!(
+        text.contains("entry 5: fork: the block's previous hash is "),
+        "{text}"
+    );
 }
 
 #[test]
