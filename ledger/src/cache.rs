@@ -1,4 +1,4 @@
-//! The newest blocks, in memory, so that readers at the tip need no disk.
+//! An in-memory cache of the newest blocks, so that readers at the tip need no disk I/O.
 
 use std::collections::VecDeque;
 use std::sync::{PoisonError, RwLock};
@@ -9,7 +9,7 @@ use protos::{BlockNumber, SealedBlock};
 /// and are only then read.
 const DOUBLE_BYTES_BLOCKS: usize = 4;
 
-/// The newest blocks of a channel in a row, up to a number of bytes; the newest one always.
+/// The newest consecutive blocks of a channel, up to a size limit. Always includes the newest block.
 #[derive(Debug)]
 pub(crate) struct RecentBlocks {
     bytes_max: usize,
@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    /// How many of 20 blocks with so large an entry are cached, and the bytes of each.
+    /// Returns how many of 20 blocks with this entry size are cached, and the size of each.
     fn cached(entry_bytes: usize) -> (usize, usize) {
         let recent = RecentBlocks::new(1000);
         let block = |number| {

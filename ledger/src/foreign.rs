@@ -1,4 +1,4 @@
-//! Detects data folders of the reference implementation, which must not be used.
+//! Detects Fabric's data folders, which must not be used.
 
 use std::fs;
 use std::io;
@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 
 use crate::segment::FOREIGN_PREFIX;
 
-/// A file that an index folder of the reference implementation always has, and ours never.
+/// A file that Fabric's index folder always has, and Ordain's never does.
 const INDEX_FILE: &str = "index/CURRENT";
 const CHAINS: &str = "chains";
 
-/// A file in the data folder `location` that shows it to be one of the reference implementation; none: it is not, or
-/// there is no such folder. Changes nothing.
+/// Returns a file that identifies `location` as a Fabric data folder, or `None` if it is not one or does not exist.
+/// Changes nothing.
 ///
-/// A folder that this program has used is never one, even if foreign files were copied into a channel.
+/// A folder that Ordain has used is never considered foreign, even if foreign files were copied into a channel.
 pub fn find(location: &Path) -> io::Result<Option<PathBuf>> {
     let index = location.join(INDEX_FILE);
     if index.is_file() {
@@ -34,7 +34,7 @@ pub fn find(location: &Path) -> io::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-/// What is in a folder, sorted; nothing if there is no such folder.
+/// Returns the sorted entries of a folder, or none if it does not exist.
 pub fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     if !folder.is_dir() {
         return Ok(Vec::new());
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_of_the_reference_are_told_from_ours_and_from_none() {
+    fn only_fabric_folders_are_detected_as_foreign() {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         assert_eq!(find(&at("none")).unwrap(), None);

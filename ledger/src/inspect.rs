@@ -1,9 +1,8 @@
-//! Reads all records of a channel's folder, for checks and copies. Continues after damaged records, and
-//! changes nothing.
+//! Reads all records in a channel's folder, for verification and export. Continues past corrupt records, and changes
+//! nothing.
 //!
-//! Each record is found either intact, with everything its own bytes can prove; or it is named as damaged, and reading
-//! goes on with the next one that has an intact head. What the blocks say to each other (links, data hashes, signatures)
-//! is for the caller.
+//! Each record is either returned intact, as far as its own bytes can prove, or reported as damaged, in which case
+//! reading resumes at the next intact head. The caller checks links, data hashes and signatures.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,22 +19,22 @@ use crate::segment::recover::{Damage, ReadFault, read_head, read_record};
 use crate::segment::search::next_head;
 use crate::segment::{self, FolderFault, RecordLocation, file_name};
 
-/// What was found next in a channel's folder.
+/// An item found in a channel's folder.
 #[derive(Debug)]
 pub enum InspectedRecord {
     Block {
         block: SealedBlock,
         location: RecordLocation,
     },
-    /// Bytes that are no record.
+    /// Bytes that are not a valid record.
     Damaged(DamagedPart),
-    /// A segment file begins too late: blocks before it are not there.
+    /// Blocks are missing before a segment file.
     Missing {
-        /// The file that begins too late.
+        /// The file after the gap.
         file: PathBuf,
         /// The first block that is missing.
         from: BlockNumber,
-        /// The first that is there again.
+        /// The first block after the gap.
         to: BlockNumber,
     },
 }
@@ -43,13 +42,13 @@ pub enum InspectedRecord {
 /// A part of a segment file that holds no readable record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedPart {
-    /// What was expected there, and what is wrong.
+    /// The expected block and the fault.
     pub damage: Damage,
     /// Its length in bytes.
     pub bytes: u64,
-    /// The block that reading goes on with; none at the end of the newest file.
+    /// The block at which reading resumes. `None` at the end of the newest file.
     pub goes_on_with: Option<BlockNumber>,
-    /// It lies in the newest file, so it may be a write that never ended: see [`Inspection::known_durable`].
+    /// Whether the part is in the newest file, where it may be an incomplete write: see [`Inspection::known_durable`].
     pub is_in_newest_file: bool,
 }
 
@@ -76,7 +75,7 @@ struct OpenSegment {
 }
 
 impl Inspection {
-    /// The records in `folder`. Their number of bytes is that of now; what is written later is not read.
+    /// Opens the records in `folder`. Bytes appended to a file after it is opened are not read.
     pub fn open(folder: Arc<dyn Directory>) -> Result<Self, FolderFault> {
         let listing = segment::list(&*folder)?;
         Ok(Self {
@@ -100,7 +99,7 @@ impl Inspection {
         &*self.folder
     }
 
-    /// The single blocks before it.
+    /// The individual blocks kept before the first record.
     pub fn kept(&self) -> &BTreeSet<BlockNumber> {
         &self.kept
     }
@@ -116,13 +115,14 @@ impl Inspection {
         self.segments.iter().map(len).sum()
     }
 
-    /// Below this height every block was durable, by what the records read so far say. What is damaged in the newest file
-    /// at or above it may be a write that was never finished; below it is damage for certain.
+    /// The height below which all blocks were durable, according to the records read so far. In the newest file, damage
+    /// at or above this height may be an incomplete write. Damage below it is certainly corruption.
     pub fn known_durable(&self) -> Height {
         self.known_durable
     }
 
-    /// Makes durable what was read, for readers beside a running node. Older files were synced before the newest one began.
+    /// Makes the blocks that were read durable, for use alongside a running node. Older files were synced before the
+    /// newest one was started.
     pub fn sync(&self) -> io::Result<()> {
         match self.segments.last() {
             Some(newest) => self.folder.open(&file_name(*newest))?.sync(),
@@ -151,7 +151,7 @@ impl Inspection {
         }
     }
 
-    /// Opens the next file. Tells what its beginning shows to be wrong.
+    /// Opens the next file, and reports a gap or overlap at its start.
     fn enter(&mut self, first: BlockNumber) -> Result<Option<InspectedRecord>, ReadError> {
         let file = self.folder.path().join(file_name(first));
         if first > self.due {
@@ -223,7 +223,7 @@ impl Inspection {
         Ok(self.damaged(damage, bytes, goes_on_with))
     }
 
-    /// What is not readable at the end of a file goes up to the beginning of the next one.
+    /// An unreadable region at the end of a file extends to the first block of the next file.
     fn skip_to_next_file(&mut self) -> Option<BlockNumber> {
         let first = self.segments.get(self.entered).copied();
         let first = first.filter(|first| *first > self.due)?;
@@ -303,7 +303,7 @@ mod tests {
         disk
     }
 
-    /// Blocks that were read, and everything else in words.
+    /// Returns the blocks that were read, and descriptions of all other findings.
     fn inspect(disk: &SimDisk) -> (Vec<u64>, Vec<String>) {
         let (mut blocks, mut others) = (Vec::new(), Vec::new());
         for found in Inspection::open(disk.root()).unwrap() {
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_anywhere_costs_one_block_and_is_named() {
+    fn flipped_bit_damages_exactly_one_block() {
         let len = disk(1 << 20).root().open(FILE).unwrap().len().unwrap();
         for offset in 0..len {
             let disk = disk(1 << 20);
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_file_is_damaged_unless_it_is_the_newest_and_nothing_knows_the_block_as_durable() {
+    fn truncated_file_is_damage_unless_tail_was_not_durable() {
         let disk = disk(1 << 20);
         let file = disk.root().open(FILE).unwrap();
         file.truncate(file.len().unwrap() - 1).unwrap();

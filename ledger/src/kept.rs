@@ -1,12 +1,12 @@
-//! What a pruned chain has below its first segment file: a mark, and single blocks.
+//! The files of a pruned chain below its first segment: a marker and individual blocks.
 //!
 //! ```text
 //! blocks-<first>.v1-first   empty; all blocks from <first> on are in segment files
 //! kept-<n>.v1               one record, of a block below <first>
 //! ```
 //!
-//! The mark is named like a segment file of another version. So a program that knows no pruning refuses the folder, and does not
-//! take it for a damaged one.
+//! The marker is named like a segment file of another format version. A version without pruning therefore rejects the
+//! folder instead of treating it as corrupt.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -57,7 +57,7 @@ pub(crate) fn read(folder: &dyn Directory, block: BlockNumber) -> Result<SealedB
     })
 }
 
-/// Its name is durable with the next sync of the folder.
+/// Writes a kept block. Its name becomes durable with the next sync of the folder.
 pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<()> {
     let number = block.number();
     let head = Head::of(number, Height(number.0), block.bytes());
@@ -81,18 +81,18 @@ pub(crate) fn mark(folder: &dyn Directory, old: BlockNumber, new: BlockNumber) -
     Ok(())
 }
 
-/// Deletes what a pruning has left that a crash interrupted. What cannot be deleted is never read.
+/// Deletes the leftovers of a pruning that a crash interrupted. Files that cannot be deleted are never read.
 pub(crate) fn finish_pruning(folder: &dyn Directory, listing: &Listing) -> io::Result<()> {
     if listing.first > BlockNumber::GENESIS {
-        // The mark may be that of a process that was killed before its sync.
+        // The process that wrote the marker may have been killed before syncing it.
         folder.sync_dir()?;
     }
     listing.leftovers.iter().for_each(|name| clear(folder, name));
     Ok(())
 }
 
-/// Which of the blocks from `first - 1` to `end - 1` stay when those before `end` go: each config block and the one before it, by
-/// which a chain is verified; blocks 0 and 1, which identify it; and the one that block `end` links to.
+/// Selects the blocks from `first - 1` to `end - 1` to keep when pruning up to `end`: each config block and its
+/// predecessor, which verify the chain; blocks 0 and 1, which identify it; and the block that `end` links to.
 pub(crate) fn to_keep<E>(
     first: BlockNumber,
     end: BlockNumber,

@@ -1,4 +1,4 @@
-//! Append-only block store over a disk seam.
+//! An append-only block store on an abstract disk.
 //!
 //! ```text
 //!            append, sync                      on_height
@@ -11,9 +11,9 @@
 //!                index (sled; only ever saves time)
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`disk`] | the seam to the disk: [`disk::Directory`], [`disk::File`]; the real and the simulated one |
+//! | [`disk`] | the disk interface ([`disk::Directory`], [`disk::File`]) with real and simulated implementations |
 //! | [`segment`] | rolling files of checksummed records; recovery after a crash |
 //! | [`store`] | [`BlockStore`]: the one writer of a channel; replaces blocks that cannot be read; prunes the oldest ones |
 //! | [`reader`] | [`BlockReader`]: reads from any thread |
@@ -22,21 +22,22 @@
 //! | [`cursor`] | a deliver request as steps |
 //! | [`notify`] | watchers of the height, and of blocks that cannot be read |
 //! | [`factory`] | [`LedgerFactory`]: the data folder, with all channels |
-//! | [`inspect`] | reads a channel's folder to its end, whatever is damaged in it |
-//! | [`foreign`] | tells data folders of the reference implementation |
-//! | [`mod@reference`] | reads the block files of the reference implementation, for import |
+//! | [`inspect`] | reads a channel's whole folder, continuing past corruption |
+//! | [`foreign`] | detects Fabric's data folders |
+//! | [`mod@reference`] | reads Fabric's block files for import |
 //! | [`suite`] | the tests any disk must pass |
 //!
-//! What holds at any time, crash or not:
+//! Invariants, which also hold across crashes:
 //!
-//! - What [`BlockStore::sync`] has answered is there after any crash, and is what readers see at most.
-//! - What is there is a chain without a gap: numbers follow each other and each block names the hash before it. A pruned one
-//!   begins with [`BlockReader::first`], and has single blocks before that.
-//! - A durable block that was changed on disk is an error with its place, and never silently cut off. Others behind it can
-//!   be read, and a copy can be put in its place.
-//! - One channel's error is that channel's alone.
+//! - Blocks below the height that [`BlockStore::sync`] returned survive any crash. Readers see no other blocks.
+//! - The stored blocks form a chain without gaps: numbers are consecutive, and each block has the hash of its
+//!   predecessor. A pruned chain begins at [`BlockReader::first`], and has individual blocks before that.
+//! - A durable block that is corrupted on disk causes an error with its location, and is never silently truncated.
+//!   Later blocks remain readable, and the block can be replaced with a copy.
+//! - An error in one channel does not affect the others.
 //!
-//! Not here: clocks, threads, async runtimes, signatures, and what is in a block beyond its header and the number of its config.
+//! The crate uses no clocks, threads, async runtimes or signatures, and reads only a block's header and last config
+//! index.
 
 // A module with parts is NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]

@@ -1,7 +1,8 @@
-//! Finds a block's record. The locations of the newest blocks are in memory. For an older one reading begins
-//! at the nearest record before it of
+//! Finds a block's record. The locations of the newest blocks are in memory. For an older block, the scan starts at the
+//! nearest preceding record among:
 //!
-//! * what the [`Index`] has an entry of, fewer than [`STRIDE_BLOCKS`](crate::index::STRIDE_BLOCKS) blocks before it;
+//! * the entries of the [`Index`], which has one fewer than [`STRIDE_BLOCKS`](crate::index::STRIDE_BLOCKS) blocks
+//!   earlier;
 //! * the recently read blocks, so that sequential reads skip nothing; and
 //! * the beginning of its segment file, which exists even if the index fails.
 
@@ -14,9 +15,9 @@ use protos::{BlockNumber, ChannelId};
 use crate::index::Index;
 use crate::segment::{RecordLocation, RecordStart};
 
-/// How many locations are gathered before the index is told of them at once.
+/// Number of locations that are batched into one index update.
 const INDEX_BATCH_RECORDS: usize = 1024;
-/// How many bytes of blocks: what has to be read again after a crash stays about below it.
+/// Bytes of blocks per index update, which roughly bounds the data to reread after a crash.
 const INDEX_BATCH_BYTES: u64 = 32 << 20;
 /// Positions after recently read blocks that are kept, one for each reader. Further readers use the index.
 const READ_LATELY_MAX: usize = 64;
@@ -28,21 +29,21 @@ pub(crate) struct RecordLocator {
     /// Blocks before this one are in no segment file.
     first: AtomicU64,
     newest: RwLock<RecentLocations>,
-    /// Behind the blocks that were read lately, the latest at the back.
+    /// The positions after recently read blocks, with the most recent at the back.
     read_lately: Mutex<VecDeque<RecordStart>>,
 }
 
 struct RecentLocations {
     /// First blocks of all segment files, ascending.
     segments: Vec<BlockNumber>,
-    /// The block `recent` begins with; the index was told of those before.
+    /// The first block in `recent`. Earlier blocks have been added to the index.
     first: BlockNumber,
     recent: Vec<RecordLocation>,
     recent_bytes: u64,
 }
 
 impl RecordLocator {
-    /// Finds blocks from `first` on; the index knows those before it.
+    /// Creates a locator whose index covers the blocks before `first`.
     pub(crate) fn new(channel: ChannelId, index: Arc<dyn Index>, first: BlockNumber) -> Self {
         let newest = RecentLocations {
             segments: Vec::new(),
@@ -76,7 +77,7 @@ impl RecordLocator {
         newest.segments.clone()
     }
 
-    /// Adds the locations of the blocks that come next; they are durable.
+    /// Adds the locations of the next blocks, which must be durable.
     pub(crate) fn add(&self, locations: &[RecordLocation]) {
         let mut newest = self.write();
         for location in locations {
@@ -159,8 +160,8 @@ impl RecordLocator {
         (before.copied().unwrap_or(self.first()), next)
     }
 
-    /// Takes over the locations in the segment file that begins with `first` and was written anew. Only the one writer of
-    /// the channel calls this.
+    /// Updates the locations of the rewritten segment file that begins with `first`. Only the channel's writer calls
+    /// this.
     pub(crate) fn relocate(&self, first: BlockNumber, locations: &[RecordLocation]) {
         let mut newest = self.write();
         if let Err(at) = newest.segments.binary_search(&first) {
@@ -189,7 +190,7 @@ impl RecordLocator {
     }
 }
 
-/// The one that is furthest on.
+/// Returns the start with the highest block number.
 fn last(starts: impl Iterator<Item = RecordStart>) -> Option<RecordStart> {
     starts.max_by_key(|start| start.number)
 }

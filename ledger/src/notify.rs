@@ -14,7 +14,7 @@ pub type HeightWatcher = Box<dyn Fn(Height) + Send + Sync>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadableBlock {
     pub number: BlockNumber,
-    /// With file and place.
+    /// The error message, including file and offset.
     pub reason: String,
 }
 

@@ -1,4 +1,4 @@
-//! Reading a channel's blocks, from any thread, while the one writer appends.
+//! Reads a channel's blocks from any thread, concurrently with the single writer.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -21,10 +21,10 @@ use crate::{kept, spare};
 /// How many segment files of a channel are kept open for reading.
 const OPEN_FILES_MAX: usize = 8;
 
-/// Why a block below the height cannot be had.
+/// An error from reading a block below the height.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// Its record is not as it was written.
+    /// The block's record is corrupt.
     #[error(transparent)]
     Damaged(#[from] Damage),
     #[error("cannot read block {block} from {file}: {source}")]
@@ -34,7 +34,7 @@ pub enum ReadError {
         file: PathBuf,
         source: io::Error,
     },
-    /// It has left the disk, or the chain was begun behind it.
+    /// The block was pruned, or the local chain starts after it.
     #[error("block {block} is not on this node's disk, where the chain begins with block {first}")]
     Pruned { block: BlockNumber, first: BlockNumber },
     /// The channel was removed while the reader was in use.
@@ -53,7 +53,7 @@ impl ReadError {
     }
 }
 
-/// What writer and readers of a channel share.
+/// State shared by a channel's writer and readers.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) channel: ChannelId,
@@ -94,26 +94,26 @@ impl Shared {
         Height(self.height.load(Ordering::Acquire))
     }
 
-    /// Shows readers a new height; everything below it is durable, and findable by `locator`.
+    /// Publishes a new height to readers. All blocks below it must be durable and known to `locator`.
     pub(crate) fn publish(&self, height: Height) {
         self.height.store(height.0, Ordering::Release);
         self.watchers.tell(&height);
     }
 
-    /// Lets reads fail with [`ReadError::Removed`] from now on, and drops the watchers.
+    /// Makes all further reads fail with [`ReadError::Removed`], and drops the watchers.
     pub(crate) fn mark_removed(&self) {
         self.removed.store(true, Ordering::Release);
         self.watchers.clear();
         self.damage_watchers.clear();
     }
 
-    /// The segment file that begins with `first` was written anew. Only the one writer of the channel calls this.
+    /// Records that the segment file that begins with `first` was rewritten. Only the channel's writer calls this.
     pub(crate) fn replaced(&self, first: BlockNumber, locations: &[RecordLocation]) {
         self.files.forget(first);
         self.locator.relocate(first, locations);
     }
 
-    /// The chain is pruned up to block `first`. Only the one writer of the channel calls this.
+    /// Records that the chain is pruned up to block `first`. Only the channel's writer calls this.
     pub(crate) fn begin_with(
         &self,
         first: BlockNumber,
@@ -128,7 +128,7 @@ impl Shared {
         self.locator.set_segments(first, self.locator.segments());
     }
 
-    /// The room of a deleted file is free only once it is closed.
+    /// A deleted file's space is freed only when the file is closed.
     pub(crate) fn close_file(&self, segment: BlockNumber) {
         self.files.forget(segment);
     }
@@ -174,7 +174,7 @@ impl Shared {
 
     fn read_in_segment(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
         let read = match self.read_from(self.locator.find(number), number) {
-            // The index may be wrong where the files are right.
+            // The index may be wrong even if the files are intact.
             Err((_, ReadFault::Record(_))) => {
                 self.read_from(RecordStart::beginning(self.locator.segment_of(number)), number)
             }
@@ -183,7 +183,7 @@ impl Shared {
         read.map_err(|(at, fault)| self.error(at, fault))
     }
 
-    /// Reads block `number`, whose record is at `start` or behind it.
+    /// Reads block `number`, whose record is at or after `start`.
     fn read_from(&self, start: RecordStart, number: BlockNumber) -> Result<SealedBlock, SearchFault> {
         let (file, start, head) = self.locate(start, number)?;
         let len = head.record_bytes();
@@ -192,7 +192,7 @@ impl Shared {
         Ok(block)
     }
 
-    /// Finds the record of block `number`, which is at `start` or behind it.
+    /// Finds the record of block `number`, which is at or after `start`.
     pub(crate) fn locate(
         &self,
         start: RecordStart,
@@ -222,7 +222,7 @@ impl Shared {
     }
 }
 
-/// The segment files lately read from, the latest at the back.
+/// Recently read segment files, with the most recent at the back.
 #[derive(Debug)]
 struct OpenFiles {
     folder: Arc<dyn Directory>,
@@ -237,7 +237,7 @@ impl OpenFiles {
         }
     }
 
-    /// Opens the file anew with the next read.
+    /// Closes the file, so that the next read reopens it.
     fn forget(&self, segment: BlockNumber) {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.retain(|(first, _)| *first != segment);
@@ -263,7 +263,7 @@ impl OpenFiles {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
     pub first: BlockNumber,
-    /// The block behind its last one.
+    /// The block after the segment's last one.
     pub end: BlockNumber,
 }
 
@@ -280,17 +280,17 @@ impl BlockReader {
         &self.0.channel
     }
 
-    /// How many blocks are durable. Never falls.
+    /// The number of durable blocks. Never decreases.
     pub fn height(&self) -> Height {
         self.0.height()
     }
 
-    /// All blocks from this one on are here: 0, unless the chain was pruned or begun later. Never falls.
+    /// The block from which all blocks are stored: 0, unless the chain was pruned or started later. Never decreases.
     pub fn first(&self) -> BlockNumber {
         self.0.locator.first()
     }
 
-    /// The single blocks that are here before the [`first`](Self::first) one, ascending.
+    /// The individual blocks stored before the [`first`](Self::first) one, in ascending order.
     pub fn kept(&self) -> Vec<BlockNumber> {
         self.0.kept().iter().copied().collect()
     }
@@ -348,13 +348,13 @@ impl BlockReader {
         self.0.cache.get(number)
     }
 
-    /// A copy of a durable block that is not in its segment file: in memory, or the second one on disk.
+    /// Returns a copy of a durable block from outside its segment file: from the cache, or the spare copy on disk.
     pub fn copy(&self, number: BlockNumber) -> Option<SealedBlock> {
         self.recent(number).or_else(|| self.0.spare(number))
     }
 
-    /// Reads block `number`, which must be below the [`height`](Self::height), from disk, also if it is in memory. Answers its
-    /// length in bytes.
+    /// Reads block `number` from disk, bypassing the cache, and returns its length in bytes. The block must be below
+    /// the [`height`](Self::height).
     pub fn check(&self, number: BlockNumber) -> Result<usize, ReadError> {
         self.0.read(number).map(|block| block.bytes().len())
     }
@@ -372,19 +372,19 @@ impl BlockReader {
         }
     }
 
-    /// Calls `watcher` with every new height from now on; for as long as the channel is open, so register
-    /// once a channel. Read the [`height`](Self::height) after registering to miss none.
+    /// Calls `watcher` with every new height for as long as the channel is open, so register only once per channel.
+    /// Read the [`height`](Self::height) after registering to avoid missing an update.
     pub fn on_height(&self, watcher: HeightWatcher) {
         self.0.watchers.add(watcher);
     }
 
-    /// Calls `watcher` for each read that fails, by whichever reader, for as long as the channel is open.
+    /// Calls `watcher` for each failed read of any reader, for as long as the channel is open.
     pub fn on_damage(&self, watcher: DamageWatcher) {
         self.0.damage_watchers.add(watcher);
     }
 }
 
-/// Blocks in a row; see [`BlockReader::iter`].
+/// An iterator over consecutive blocks; see [`BlockReader::iter`].
 #[derive(Debug)]
 pub struct Blocks {
     reader: BlockReader,

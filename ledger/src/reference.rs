@@ -1,8 +1,8 @@
-//! Reads the block files of the reference implementation, for import. Nothing in its folder is changed.
+//! Reads Fabric's block files for import, without changing its folder.
 //!
-//! `blockfile_000000`, `_000001`, ... are rows of records: a length, then header, data and metadata
-//! (`docs/spec/dropin.md` §6.1). They carry no checksum, so each block is checked against its data hash and
-//! against the block before it.
+//! `blockfile_000000`, `_000001`, ... are sequences of records: a length, then header, data and metadata
+//! (`docs/spec/dropin.md` §6.1). They have no checksum, so each block is checked against its data hash and its
+//! predecessor.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::disk::{Directory, File, read_exact_at};
 use crate::segment::FOREIGN_PREFIX;
 use crate::segment::record::BLOCK_BYTES_MAX;
 
-/// Why a block of the reference implementation cannot be imported.
+/// An error from reading a Fabric block for import.
 #[derive(Debug, thiserror::Error)]
 pub enum ReferenceError {
     #[error("cannot read {file}: {source}")]
@@ -26,7 +26,7 @@ pub enum ReferenceError {
         file: PathBuf,
         source: io::Error,
     },
-    /// A record is not what it should be.
+    /// A record is invalid.
     #[error("block {block} in {file} at byte {offset}: {reason}")]
     Record {
         /// The block file.
@@ -39,21 +39,19 @@ pub enum ReferenceError {
     },
 }
 
-/// What is wrong with a record of the reference implementation.
+/// A fault in a Fabric block record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordProblem {
-    /// Its parts do not fill it.
+    /// The record's parts do not match its length.
     #[error("the record does not decode")]
     Malformed,
-    /// It ends behind the end of a file that another one follows.
+    /// The record extends past the end of a file that is not the last one.
     #[error("the file ends inside the record")]
     Short,
     #[error("holds another block")]
     WrongNumber,
-    /// It does not link to the block before it.
     #[error("previous hash is not the header hash of the block before it")]
     BrokenLink,
-    /// Its entries are not those its header names.
     #[error("data hash does not match the entries")]
     DataHash,
 }
@@ -64,14 +62,13 @@ impl From<SealError> for RecordProblem {
     }
 }
 
-/// The blocks of a channel folder of the reference implementation, from block 0 on.
+/// An iterator over the blocks in a Fabric channel folder, starting at block 0.
 ///
-/// A record that the end of the last file cuts off is left out, as the reference implementation does. Ends
-/// after an error.
+/// As in Fabric, a torn record at the end of the last file is skipped. Iteration ends after an error.
 #[derive(Debug)]
 pub struct ReferenceBlocks {
     folder: Arc<dyn Directory>,
-    /// Names of the files to come, the next one last.
+    /// Names of the remaining files, in reverse order.
     to_come: Vec<String>,
     current: Option<CurrentFile>,
     next: BlockNumber,
@@ -116,7 +113,7 @@ impl ReferenceBlocks {
         self.to_come.iter().map(len).sum()
     }
 
-    /// After the end: how many bytes of the last file hold a record that was not written to its end.
+    /// The size of the torn record at the end of the last file. Valid after iteration has ended.
     pub fn torn_bytes(&self) -> u64 {
         self.torn_bytes
     }
@@ -144,7 +141,7 @@ impl ReferenceBlocks {
         Ok(Some(block))
     }
 
-    /// Moves on to the next file at the end of one; false at the end of the last one.
+    /// Advances to the next file if the current one is exhausted. Returns false after the last file.
     fn enter_file_with_records(&mut self) -> Result<bool, ReferenceError> {
         while self.current.as_ref().is_none_or(|c| c.offset >= c.len) {
             let Some(name) = self.to_come.pop() else {
@@ -216,7 +213,7 @@ impl Iterator for ReferenceBlocks {
 }
 
 impl CurrentFile {
-    /// The record here, and steps behind it; none when the file ends inside it.
+    /// Reads the record at the current offset and advances past it. Returns `None` if the file ends inside it.
     fn record(&mut self) -> io::Result<Option<Bytes>> {
         let mut start = [0; NUMBER_BYTES_MAX];
         let count = self.file.read_at(self.offset, &mut start)?;
@@ -285,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_last_record_is_left_out_and_an_earlier_one_is_an_error() {
+    fn torn_record_is_skipped_only_in_last_file() {
         let blocks = chain(5);
         let folder = folder(&blocks);
         let last = folder.open("blockfile_000001").unwrap();

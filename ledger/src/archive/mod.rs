@@ -6,10 +6,10 @@
 //! <channel>/archive-<random>.id                             the marker by which a ledger recognises its archive
 //! ```
 //!
-//! Nothing is ever replaced or deleted. The names of the manifests are followed by their hashes, starting from hashes that the ledger
-//! knows, so the objects of another chain of the same name are ignored.
+//! Objects are never replaced or deleted. Manifests are found by following the hashes in their names, starting from
+//! hashes that the ledger knows, so the objects of another chain with the same name are ignored.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `manifest` | the format and the names of objects |
 //! | `listing` | which names belong to a chain |
@@ -48,14 +48,14 @@ pub(crate) use record::Record;
 pub use restore::Restoration;
 pub use store::{FolderStore, ObjectStore};
 
-/// About how much is read at once: large enough that the time to the first byte of an object store counts little.
+/// The approximate size of one read: large enough to amortize an object store's time to first byte.
 const PART_BYTES: usize = 4 << 20;
-/// A hundred times that of the largest segment.
+/// A hundred times the manifest size of the largest segment.
 const MANIFEST_BYTES_MAX: u64 = 4 << 20;
 /// Limits the copies that a store receives if it corrupts every object.
 const REVISION_MAX: u8 = 9;
 
-/// The archive of a node. IO is blocking.
+/// The archive of a node. Performs blocking I/O.
 #[derive(Debug)]
 pub struct Archive {
     store: Box<dyn ObjectStore>,
@@ -80,7 +80,7 @@ impl Archive {
         self.store.location()
     }
 
-    /// What it has of one channel; nothing until that is [listed](ChannelArchive::list).
+    /// Returns the archive of one channel, which appears empty until it is [listed](ChannelArchive::list).
     pub fn channel(self: &Arc<Self>, channel: ChannelId) -> ChannelArchive {
         ChannelArchive {
             archive: Arc::clone(self),
@@ -97,7 +97,7 @@ pub struct ChannelArchive {
     archive: Arc<Archive>,
     channel: ChannelId,
     state: Mutex<State>,
-    /// What the first blocks of segments link to, so that each is read once.
+    /// Caches the previous hash of each segment's first block.
     hashes: Mutex<BTreeMap<BlockNumber, ShortHash>>,
 }
 
@@ -106,7 +106,7 @@ impl ChannelArchive {
         self.state().is_listed
     }
 
-    /// The archived blocks in a row that reach or go on from block `at`; empty if there are none.
+    /// Returns the contiguous range of archived blocks that reaches or continues from block `at`, which may be empty.
     pub fn around(&self, at: BlockNumber) -> Range<BlockNumber> {
         let spans = &self.state().spans;
         let mut row = at..at;
@@ -166,7 +166,7 @@ impl ChannelArchive {
             .collect()
     }
 
-    /// Block `first`, and those behind it that were read with it; `count_max` at most.
+    /// Returns up to `count_max` blocks starting at `first`, from the part that contains it.
     pub fn read(&self, first: BlockNumber, count_max: usize) -> Result<Vec<SealedBlock>, ArchiveError> {
         let before = self
             .state()
@@ -214,7 +214,7 @@ impl ChannelArchive {
 
     fn store_revision(&self, span: &Span, manifest: &Manifest, bytes: &Bytes) -> Result<(), ArchiveError> {
         match self.manifest(span) {
-            // It names a copy of the same blocks with other signatures.
+            // The existing manifest names a copy of the same blocks with different signatures.
             Ok(existing) if existing.object != manifest.object => {
                 return match self.check_parts(&existing, span) {
                     Err(error) if error.is_not_found() => {
@@ -242,7 +242,7 @@ impl ChannelArchive {
         Ok(blocks)
     }
 
-    /// The parts must hold the chain from one end of `span` to the other. Returns their size.
+    /// Checks that the parts contain the whole chain of `span`. Returns their size.
     fn check_parts(&self, manifest: &Manifest, span: &Span) -> Result<u64, ArchiveError> {
         let (mut next, mut hash) = (span.segment.first, span.previous);
         let broken = |next| self.damaged(&manifest.object, Corruption::BrokenChain(next));
@@ -278,7 +278,8 @@ impl ChannelArchive {
         read.map_err(|source| self.store_error("read", name, source))
     }
 
-    /// An object of that name is from an earlier try, or as good: every caller reads it back.
+    /// An existing object with this name, such as one from an earlier attempt, is accepted because every caller reads
+    /// it back.
     fn create(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
         match self.archive.store.create(&self.channel, name, bytes) {
             Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
@@ -331,14 +332,14 @@ impl ChannelArchive {
     }
 }
 
-/// All segments but the one that grows.
+/// Returns all segments except the active one.
 fn closed(reader: &BlockReader) -> Vec<Segment> {
     let mut segments = reader.segments();
     segments.pop();
     segments
 }
 
-/// The hash of the block before `number`. Two blocks have it, so that one of them may be corrupt.
+/// Returns the hash of the block before `number`. Either of the two blocks provides it, so one of them may be corrupt.
 fn hash_before(reader: &BlockReader, number: BlockNumber) -> Result<Hash, ArchiveError> {
     let Some(before) = number.0.checked_sub(1).map(BlockNumber) else {
         return Ok(Hash::default());

@@ -1,4 +1,5 @@
-//! The file `archive.v1` in a channel's folder: which archive has the pruned blocks, and which blocks it need not have.
+//! The file `archive.v1` in a channel's folder, which records the archive that has the pruned blocks, and the blocks
+//! that it need not have.
 //!
 //! Every block before the ledger's first one is either in the archive or in a gap of this record. Only a ledger that was pruned
 //! by a version without the record has none.

@@ -1,4 +1,4 @@
-//! Writes lost objects again, from blocks that other orderers send.
+//! Restores lost objects from blocks that other orderers send.
 
 use protos::block::Hash;
 use protos::{BlockNumber, SealedBlock};
@@ -14,7 +14,7 @@ const OBJECT_BYTES: usize = 64 << 20;
 pub struct Restoration<'a> {
     archive: &'a ChannelArchive,
     lost: Segment,
-    /// The blocks so far.
+    /// The blocks added so far.
     span: Span,
     builder: ObjectBuilder,
     /// False if the object replaces a corrupt one, whose boundaries it must have.

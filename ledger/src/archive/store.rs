@@ -1,4 +1,4 @@
-//! The seam to where an archive is kept, and the one for folders.
+//! The storage interface of an archive, and its implementation for folders.
 
 use std::fmt;
 use std::io;
@@ -10,12 +10,14 @@ use protos::ChannelId;
 
 use crate::disk::{Directory, replace};
 
-/// Objects that never change, by channel and name. Calls block.
+/// Stores immutable objects by channel and name. All calls block.
 pub trait ObjectStore: Send + Sync + fmt::Debug {
-    /// Stores an object, whole and durably. [`io::ErrorKind::AlreadyExists`] leaves the one that has the name.
+    /// Stores an object atomically and durably. If the name is taken, fails with [`io::ErrorKind::AlreadyExists`] and
+    /// keeps the existing object.
     fn create(&self, channel: &ChannelId, name: &str, bytes: Bytes) -> io::Result<()>;
 
-    /// The bytes of `range`, or fewer where the object ends. [`io::ErrorKind::NotFound`] if there is none.
+    /// Reads the bytes in `range`, or fewer at the end of the object. Fails with [`io::ErrorKind::NotFound`] if the
+    /// object does not exist.
     fn read(&self, channel: &ChannelId, name: &str, range: Range<u64>) -> io::Result<Bytes>;
 
     fn list(&self, channel: &ChannelId) -> io::Result<Vec<String>>;
@@ -24,7 +26,8 @@ pub trait ObjectStore: Send + Sync + fmt::Debug {
     fn location(&self) -> String;
 }
 
-/// A folder with one for each channel in it. It is never made here: if it is missing, its disk may not be mounted.
+/// A folder with one subfolder per channel. The folder is never created here: if it is missing, its disk may not be
+/// mounted.
 #[derive(Debug)]
 pub struct FolderStore(pub Arc<dyn Directory>);
 
@@ -54,7 +57,7 @@ impl ObjectStore for FolderStore {
             return Ok(Vec::new());
         }
         let folder = self.0.folder(channel.as_str())?;
-        // A process may have been killed before its sync. One that may only read cannot do it.
+        // A process may have been killed before syncing. Errors are ignored because a read-only process cannot sync.
         let _ = folder.sync_dir();
         Ok(folder.list()?.into_iter().map(|entry| entry.name).collect())
     }

@@ -1,25 +1,25 @@
-//! What a seek request asks for, as steps: send block n, wait, end with a status. No IO, no clock.
+//! Turns a seek request into steps: send block n, wait, or end with a status. Uses no I/O or clock.
 //!
-//! Source: `docs/spec/behaviour.md` §2.3 and `docs/spec/rules.md` §13. One difference: a stop position of
-//! `NEXT_COMMIT` or without an alternative is refused as a bad request, where the reference follows for ever.
+//! Source: `docs/spec/behaviour.md` §2.3 and `docs/spec/rules.md` §13. One difference: a stop position that is
+//! `NEXT_COMMIT` or has no type is rejected as a bad request, whereas Fabric streams indefinitely.
 
 use protos::wire::orderer::seek_info::SeekBehavior;
 use protos::wire::orderer::seek_position::Type as Position;
 use protos::wire::orderer::{SeekInfo, SeekPosition};
 use protos::{BlockNumber, Height};
 
-/// How a seek request ends; the shell turns it into the status of the wire.
+/// The final status of a seek request. The caller converts it to the wire status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SeekStatus {
     /// The stop block was sent.
     Success,
-    /// The request makes no sense.
+    /// The request is invalid.
     BadRequest,
     /// The start is beyond the chain, or a block is not there and the client does not want to wait.
     NotFound,
 }
 
-/// What to do next for a seek request.
+/// The next action for a seek request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Step {
@@ -27,11 +27,11 @@ pub enum Step {
     Send(BlockNumber),
     /// Step again when the height has grown.
     Wait,
-    /// Send the status. Stepping again answers the same.
+    /// Send the status. Further steps return the same status.
     End(SeekStatus),
 }
 
-/// One seek request under way.
+/// The state of a seek request in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     next: BlockNumber,
@@ -41,7 +41,7 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Reads a request made at a chain of `height`. The error is the status that answers it.
+    /// Starts a request against a chain of `height`. The error is the status to respond with.
     pub fn new(seek: &SeekInfo, height: Height) -> Result<Self, SeekStatus> {
         let (Some(start), Some(stop)) = (&seek.start, &seek.stop) else {
             return Err(SeekStatus::BadRequest);

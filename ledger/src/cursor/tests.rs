@@ -1,8 +1,8 @@
 use super::*;
 use protos::wire::orderer::{SeekNewest, SeekNextCommit, SeekOldest, SeekSpecified};
 
-/// Requests against a chain of 5 blocks, then what comes: numbers to send, `wait`, or the status. The second
-/// part of a transcript is what follows when the chain has grown to 8 blocks.
+/// Requests against a chain of 5 blocks, each with its expected steps: block numbers, `wait`, or the status. The second
+/// part of a transcript lists the steps after the chain has grown to 8 blocks.
 const TRANSCRIPTS: &str = include_str!("positions.txt");
 
 fn position(word: &str) -> Option<SeekPosition> {
@@ -77,7 +77,7 @@ fn seek_positions_follow_the_transcripts() {
 }
 
 #[test]
-fn an_empty_chain_makes_the_newest_wait_for_the_first_block() {
+fn seek_newest_on_empty_chain_waits() {
     let mut cursor = Cursor::new(&seek(&["newest", "newest", "block"]), Height::EMPTY).unwrap();
     assert_eq!(cursor.step(Height::EMPTY), Step::Wait);
     assert_eq!(cursor.step(Height(2)), Step::Send(BlockNumber(0)));

@@ -1,16 +1,16 @@
-//! The disk, as far as the ledger needs one.
+//! The file system interface of the ledger.
 //!
-//! Two traits, [`Directory`] and [`File`], stand between the store and the operating system, so that the
-//! same code runs on [`RealDisk`] and on [`SimDisk`], which forgets, tears and fills up on purpose. What any
-//! disk must do is written down as tests in [`suite`](crate::suite).
+//! The traits [`Directory`] and [`File`] abstract the operating system, so that the same code runs on [`RealDisk`] and
+//! on [`SimDisk`], which simulates lost writes, torn writes and a full disk. The tests in [`suite`](crate::suite)
+//! specify the required behaviour.
 //!
-//! What is durable when:
+//! Durability guarantees:
 //!
-//! | call | after it returned, a power loss keeps |
+//! | call | guaranteed to survive a power loss after the call returns |
 //! |---|---|
-//! | [`File::write_at`], [`File::truncate`] | nothing for sure: all, a part, or a torn mixture of it |
+//! | [`File::write_at`], [`File::truncate`] | nothing: all, part or a torn mixture of the change may survive |
 //! | [`File::sync`] | the bytes and the length of the file, but not its name |
-//! | [`Directory::create`], [`rename`](Directory::rename), [`remove_file`](Directory::remove_file), ... | nothing for sure: the earliest of these calls on the folder, up to some point |
+//! | [`Directory::create`], [`rename`](Directory::rename), [`remove_file`](Directory::remove_file), ... | nothing: any prefix of these calls on the folder may survive |
 //! | [`Directory::sync_dir`] | the names in that folder |
 
 mod real;
@@ -24,15 +24,15 @@ use std::sync::Arc;
 pub use real::RealDisk;
 pub use sim::{Fault, SimDisk};
 
-/// What a name in a folder stands for.
+/// The type of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EntryKind {
-    /// A regular file, or anything else that is no folder.
+    /// A regular file, or anything else that is not a folder.
     File,
     Folder,
 }
 
-/// One name in a folder.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     /// The name, without the path. Names that are not UTF-8 are shown with replacement characters.
@@ -42,20 +42,22 @@ pub struct Entry {
 
 /// One folder. Names are single path components.
 pub trait Directory: Send + Sync + fmt::Debug {
-    /// The folder `name` in this one, made when missing (readable by the owner alone).
+    /// Opens the subfolder `name`, creating it with owner-only permissions if it is missing.
     fn folder(&self, name: &str) -> io::Result<Arc<dyn Directory>>;
 
-    /// Makes an empty file (readable by the owner alone). [`io::ErrorKind::AlreadyExists`] when the name is taken.
+    /// Creates an empty file with owner-only permissions. Fails with [`io::ErrorKind::AlreadyExists`] if the name is
+    /// taken.
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>>;
 
-    /// Opens a file for reading, and for writing if that is allowed. [`io::ErrorKind::NotFound`] when there is none.
+    /// Opens a file for reading, and for writing if permitted. Fails with [`io::ErrorKind::NotFound`] if it does not
+    /// exist.
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>>;
 
-    /// Gives a file or a folder another name in the same folder; a file that had the new name is gone. The new name of a
-    /// folder must be free.
+    /// Renames a file or folder within this folder, replacing any file with the new name. A folder's new name must not
+    /// exist.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file. Handles that are open go on reading it.
+    /// Removes a file. Open handles can still read it.
     fn remove_file(&self, name: &str) -> io::Result<()>;
 
     fn remove_folder(&self, name: &str) -> io::Result<()>;
@@ -66,28 +68,28 @@ pub trait Directory: Send + Sync + fmt::Debug {
     /// Makes the names in this folder durable.
     fn sync_dir(&self) -> io::Result<()>;
 
-    /// Holds the file `name` (made when missing) for this process until the guard is dropped.
-    /// [`io::ErrorKind::WouldBlock`] while another process holds it.
+    /// Locks the file `name`, creating it if it is missing, until the guard is dropped. Fails with
+    /// [`io::ErrorKind::WouldBlock`] while another process holds the lock.
     fn lock(&self, name: &str) -> io::Result<Box<dyn LockGuard>>;
 
-    /// Where the folder is; for messages.
+    /// The folder's path, for use in messages.
     fn path(&self) -> PathBuf;
 }
 
-/// Keeps a [`Directory::lock`] while it lives.
+/// Holds a [`Directory::lock`] until dropped.
 pub trait LockGuard: Send + Sync + fmt::Debug {}
 
 pub trait File: Send + Sync + fmt::Debug {
-    /// Reads at `offset` into `buffer`; the count is lower than asked for only at the end of the file.
+    /// Reads into `buffer` at `offset`. Returns a short count only at the end of the file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
-    /// Writes `parts` one after another from `offset` on. On an error any part of them may have been written.
+    /// Writes `parts` consecutively, starting at `offset`. After an error, any portion of them may have been written.
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
 
     /// Makes content and length durable (`fdatasync`).
     fn sync(&self) -> io::Result<()>;
 
-    /// Cuts the file to `len` bytes, or extends it with zeros.
+    /// Truncates the file to `len` bytes, or extends it with zeros.
     fn truncate(&self, len: u64) -> io::Result<()>;
 
     /// Length in bytes.
@@ -99,20 +101,20 @@ pub trait File: Send + Sync + fmt::Debug {
     }
 }
 
-/// Fills `buffer` from `offset`, or says [`io::ErrorKind::UnexpectedEof`].
+/// Fills `buffer` from `offset`, or fails with [`io::ErrorKind::UnexpectedEof`].
 pub(crate) fn read_exact_at(file: &dyn File, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
     if file.read_at(offset, buffer)? == buffer.len() {
         return Ok(());
     }
     Err(io::Error::new(
         io::ErrorKind::UnexpectedEof,
-        "file ends inside what was to be read",
+        "unexpected end of file",
     ))
 }
 
-/// Frees the name `name`, if a file has it that a crash has left, or an empty folder.
+/// Removes a file or empty folder named `name`, such as one left by a crash.
 pub(crate) fn clear(folder: &dyn Directory, name: &str) {
-    // Whoever makes a file there next reports what is wrong.
+    // Any error is reported by the next attempt to create the file.
     let _ = folder.remove_file(name).or_else(|_| folder.remove_folder(name));
 }
 
@@ -131,7 +133,7 @@ pub(crate) fn replace(
     folder.rename(temporary, name)
 }
 
-/// True when the error says that the disk (or the quota on it) has no room left.
+/// Returns true if the error indicates a full disk or an exceeded quota.
 pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{Directory, Entry, EntryKind, File, LockGuard};
 
-/// Folders are for the owner alone.
+/// Folders are accessible only to the owner.
 const FOLDER_MODE: u32 = 0o700;
-/// Files are for the owner alone.
+/// Files are accessible only to the owner.
 const FILE_MODE: u32 = 0o600;
-/// A write position no file has: the next write seeks.
+/// A sentinel write position that forces the next write to seek.
 const POSITION_UNKNOWN: u64 = u64::MAX;
 
 /// A folder of the operating system.
@@ -22,14 +22,14 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// The folder at `path`, which need not exist before it is used. Nothing is made.
+    /// Returns the folder at `path` without creating it. It need not exist until it is used.
     pub fn at(path: &Path) -> Arc<dyn Directory> {
         Arc::new(Self {
             path: path.to_owned(),
         })
     }
 
-    /// The folder at `path`, which must exist. Nothing is made.
+    /// Returns the folder at `path`, which must exist.
     pub fn existing(path: &Path) -> io::Result<Arc<dyn Directory>> {
         if !fs::metadata(path)?.is_dir() {
             return Err(io::ErrorKind::NotADirectory.into());
@@ -37,14 +37,14 @@ impl RealDisk {
         Ok(Self::at(path))
     }
 
-    /// The folder at `path`, made with its parents when missing. The names made on the way are synced.
+    /// Returns the folder at `path`, durably creating it and its parents if they are missing.
     pub fn open(path: &Path) -> io::Result<Arc<dyn Directory>> {
         make_durable_folder(path)?;
         Ok(Self::at(path))
     }
 }
 
-/// Makes `path` and its parents, each synced into the folder above it.
+/// Creates `path` and its parents, syncing the parent of each.
 fn make_durable_folder(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -57,7 +57,7 @@ fn make_durable_folder(path: &Path) -> io::Result<()> {
     sync_folder(parent.unwrap_or(Path::new(".")))
 }
 
-/// Makes one folder; it may exist.
+/// Creates one folder unless it exists.
 fn make_folder(path: &Path) -> io::Result<()> {
     match fs::DirBuilder::new().mode(FOLDER_MODE).create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
@@ -150,7 +150,7 @@ fn describe(entry: &fs::DirEntry) -> io::Result<Entry> {
     })
 }
 
-/// The operating system releases the lock with the open file, also if the process dies.
+/// The operating system releases the lock when the file is closed, even if the process dies.
 #[derive(Debug)]
 struct RealLock {
     _file: fs::File,
@@ -163,7 +163,7 @@ impl LockGuard for RealLock {}
 #[derive(Debug)]
 struct RealFile {
     file: fs::File,
-    /// Where the operating system's write position stands; held while writing.
+    /// The operating system's write position. Locked while writing.
     position: Mutex<u64>,
 }
 
@@ -171,7 +171,7 @@ impl RealFile {
     #[expect(
         clippy::unnecessary_wraps,
         clippy::new_ret_no_self,
-        reason = "both callers hand its result on as it is"
+        reason = "both callers return its result directly"
     )]
     fn new(file: fs::File) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(Self {
@@ -219,7 +219,7 @@ impl File for RealFile {
     }
 }
 
-/// Writes everything at the current position; answers how many bytes that were.
+/// Writes all parts at the current position, and returns the number of bytes written.
 fn write_all_parts(mut file: &fs::File, parts: &[&[u8]]) -> io::Result<u64> {
     let total: usize = parts.iter().map(|part| part.len()).sum();
     let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();

@@ -1,4 +1,4 @@
-//! What can be wrong with a data folder, or with one channel in it.
+//! Errors of a data folder and its channels.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,42 +13,35 @@ use crate::store::StoreError;
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FactoryError {
-    /// Another process uses it.
+    /// Another process has locked the folder.
     #[error("{location} is in use by another process")]
-    Locked {
-        /// The data folder.
-        location: PathBuf,
-    },
-    /// It is one of the reference implementation.
+    Locked { location: PathBuf },
+    /// The folder was written by Fabric.
     #[error(
         "{location} is a data folder of the reference implementation (it has {file}); nothing was changed. `orderer \
          ledger import --fabric {location}` copies its channels into another folder"
     )]
-    Foreign {
-        /// The data folder.
-        location: PathBuf,
-        file: PathBuf,
-    },
+    Foreign { location: PathBuf, file: PathBuf },
     #[error("cannot use {location}: {source}")]
     Disk { location: PathBuf, source: io::Error },
 }
 
-/// Why one channel cannot be opened. The others can.
+/// An error from opening one channel. Other channels are unaffected.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// It is open already; a channel has one writer.
+    /// The channel is already open, and may have only one writer.
     #[error("channel {channel} is open already")]
     AlreadyOpen { channel: ChannelId },
-    /// A removal of it has begun and could not be finished; [`LedgerFactory::remove`](super::LedgerFactory::remove) tries again.
+    /// A removal of the channel is incomplete. [`LedgerFactory::remove`](super::LedgerFactory::remove) retries it.
     #[error("channel {channel} is half removed: {reason}")]
     RemovalPending { channel: ChannelId, reason: String },
-    /// Its files cannot be used.
+    /// The channel's files cannot be used.
     #[error("channel {channel}: {source}")]
     Store { channel: ChannelId, source: StoreError },
 }
 
 impl OpenError {
-    /// The block from which on the channel is damaged, if that is why; those before it can still be
+    /// Returns the location of the corruption, if that is the cause. Earlier blocks can still be
     /// [read](super::LedgerFactory::read_before).
     pub fn damage(&self) -> Option<&Damage> {
         match self {
@@ -61,16 +54,16 @@ impl OpenError {
     }
 }
 
-/// Why a channel was not removed, or not wholly.
+/// An error from removing a channel. The removal may be partial.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoveError {
-    /// Its writer still exists.
+    /// The channel's writer still exists.
     #[error("channel {channel} is still open")]
     StillOpen { channel: ChannelId },
     /// The node has no such channel.
     #[error("channel {channel} does not exist")]
     Unknown { channel: ChannelId },
-    /// Its files are not ours.
+    /// The channel's folder has files in a foreign or unknown format.
     #[error("channel {channel}: {source}")]
     Folder { channel: ChannelId, source: FolderFault },
     /// A step failed; a removal that has begun continues with the next call or start.

@@ -1,11 +1,11 @@
-//! Imports a chain: it is written beside the existing ones, and becomes that of a channel in one step.
+//! Imports a chain by writing it to a temporary folder, which then atomically becomes the channel's folder.
 //!
 //! ```text
 //! chains/.import-<channel>/   grows; a crash leaves it, and the next import of the channel deletes it
 //!          └── rename ──> chains/<channel>/
 //! ```
 //!
-//! No channel name begins with a dot, so a start ignores unfinished imports.
+//! Channel names never begin with a dot, so startup ignores unfinished imports.
 
 use std::io;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use crate::disk::Directory;
 use crate::store::{AppendError, BlockStore, StoreError, WriteError};
 use crate::{kept, segment};
 
-/// How the name of an unfinished chain begins.
+/// The folder name prefix of an unfinished import.
 pub const UNFINISHED_PREFIX: &str = ".import-";
 
 /// Why a chain cannot be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    /// There are blocks of the channel already.
+    /// The channel already has blocks.
     #[error("channel {channel} exists already")]
     Exists { channel: ChannelId },
     /// A removal of the channel has begun.
@@ -57,10 +57,11 @@ impl LedgerFactory {
         self.begin_import_behind(channel, &[])
     }
 
-    /// Makes the chain of a channel that does not exist here as if it were pruned: it has the single blocks `kept`, and `newest`
-    /// directly after the last of them. After a crash the channel has all of them or none.
+    /// Creates a new channel in a pruned state, with the individual blocks `kept`, and `newest` directly after the last
+    /// of them. After a crash the channel has all of them or none.
     ///
-    /// They must be verified and ascending, and `kept` must include those that [`BlockStore::prune`] keeps.
+    /// The blocks must be verified and in ascending order, and `kept` must include those that [`BlockStore::prune`]
+    /// keeps.
     pub fn create_pruned(
         &self,
         channel: &ChannelId,
@@ -120,7 +121,7 @@ fn write_pruned(folder: &dyn Directory, blocks: &[SealedBlock]) -> io::Result<()
 }
 
 impl ChainImport<'_> {
-    /// Where the blocks go. None only after an earlier error of [`finish`](Self::finish).
+    /// The store to append blocks to. `None` only after [`finish`](Self::finish) has failed.
     pub fn store(&mut self) -> Option<&mut BlockStore> {
         self.store.as_mut()
     }
@@ -134,7 +135,7 @@ impl ChainImport<'_> {
             channel: self.channel.clone(),
             source,
         })?;
-        // Tells the index the last locations.
+        // Flushes the last locations to the index.
         drop(store);
         let chains = &self.factory.chains;
         let moved = self.remove_empty_folder().and_then(|()| {
@@ -147,7 +148,7 @@ impl ChainImport<'_> {
         Ok(height)
     }
 
-    /// An empty folder with the channel's name is no conflict.
+    /// An empty folder with the channel's name is not a conflict.
     fn refuse_existing(&self) -> Result<(), ImportError> {
         let channel = self.channel.clone();
         let markers = self.factory.markers.list().map_err(|source| self.disk(source))?;
@@ -200,7 +201,7 @@ impl ChainImport<'_> {
 impl Drop for ChainImport<'_> {
     fn drop(&mut self) {
         if self.store.take().is_some() {
-            // The next import deletes what is left.
+            // The next import deletes any leftovers.
             let _ = self.clear();
         }
     }
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn an_imported_chain_is_the_channels_and_its_index_knows_it() {
+    fn imported_chain_is_opened_and_indexed() {
         let (disk, index) = (SimDisk::new(1), Arc::default());
         {
             let factory = factory(&disk, &index);
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_with_blocks_or_half_removed_is_refused_and_an_empty_folder_is_none() {
+    fn import_requires_absent_or_empty_channel() {
         let (disk, index) = (SimDisk::new(1), Arc::default());
         let factory = factory(&disk, &index);
         factory.chains.folder("one").unwrap();
@@ -266,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_not_finished_leaves_nothing() {
+    fn unfinished_import_leaves_nothing() {
         let (disk, index) = (SimDisk::new(1), Arc::default());
         let factory = factory(&disk, &index);
         let mut incoming = factory.begin_import(&channel()).unwrap();
@@ -277,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_leaves_all_of_it_or_nothing_and_it_can_be_done_again() {
+    fn import_is_atomic_and_retryable_after_crash() {
         let (mut whole, mut nothing) = (0, 0);
         for seed in 0..300 {
             let (disk, index) = (SimDisk::new(seed), Arc::default());

@@ -1,4 +1,4 @@
-//! What the index still knows of channels whose blocks are gone.
+//! Detects channels that are in the index but whose blocks are gone.
 
 use protos::{ChannelId, Height, SealedBlock};
 
@@ -9,7 +9,7 @@ use crate::segment;
 use crate::spare;
 
 impl LedgerFactory {
-    /// The channels that the index knows and that have no block on disk any more, each with the height that it had.
+    /// Returns the indexed channels that no longer have any block on disk, each with its former height.
     pub fn lost_channels(&self) -> Vec<(ChannelId, Height)> {
         let known = self.index.channels().unwrap_or_default().into_iter();
         let known = known.filter(|channel| !self.has_files(channel));
@@ -27,7 +27,7 @@ impl LedgerFactory {
         spare::read(&*folder)
     }
 
-    /// True also for an import that is not finished, a removal, and a folder that cannot be read.
+    /// Also true for an unfinished import, a pending removal, and an unreadable folder.
     fn has_files(&self, channel: &ChannelId) -> bool {
         let unfinished = format!("{UNFINISHED_PREFIX}{channel}");
         let is_removed = matches!(self.lock_channels().get(channel), Some(Channel::HalfRemoved(_)));
@@ -47,8 +47,8 @@ impl LedgerFactory {
         is_removed || is_importing || has_segments()
     }
 
-    /// Forgets which blocks of a channel were durable. The next opening reads all of them, and cuts the newest ones off that
-    /// cannot be read: only for a channel whose blocks others have.
+    /// Forgets which blocks of a channel were durable. The next open reads all blocks, and truncates unreadable ones at
+    /// the end. Use only if other nodes have the channel's blocks.
     pub fn forget_index(&self, channel: &ChannelId) -> Result<(), IndexError> {
         self.index.forget(channel)
     }

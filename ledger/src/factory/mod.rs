@@ -36,9 +36,9 @@ pub use import::{ChainImport, ImportError, UNFINISHED_PREFIX};
 /// Held while a process uses the folder.
 pub const LOCK_FILE: &str = "ordain.lock";
 const CHAINS: &str = "chains";
-/// The folder of the index. What is in it can be made again from the chains.
+/// The index folder. Its content can be rebuilt from the chains.
 pub const INDEX: &str = "index-v2";
-/// That of earlier versions.
+/// The index folder of earlier versions.
 pub const OLDER_INDEX: &str = "index";
 const PENDING: &str = "pendingops";
 const PENDING_REMOVE: &str = "remove";
@@ -51,13 +51,12 @@ pub type RemovalHook<'a> = &'a dyn Fn(&ChannelId) -> Result<(), HookError>;
 /// Where and how a node stores its chains.
 #[derive(Clone, Debug)]
 pub struct LedgerOptions {
-    /// The data folder; made with its parents when missing.
+    /// The data folder. Created with its parents if missing.
     pub location: PathBuf,
-    /// Size in bytes at which a segment file is followed by the next one. Default 64 MiB. Takes effect for
-    /// the file that grows, too.
+    /// The size in bytes at which a new segment file is started. Default 64 MiB. Also applies to the active file.
     pub segment_bytes_max: u64,
-    /// Bytes of the newest blocks kept in memory for each channel. Default 4 MiB; of the four newest blocks twice
-    /// that, and the newest whatever its size.
+    /// Size of each channel's cache of the newest blocks, in bytes. Default 4 MiB. The four newest blocks may use twice
+    /// that, and the newest block is always cached.
     pub cache_bytes_max: usize,
 }
 
@@ -79,28 +78,28 @@ impl LedgerOptions {
     }
 }
 
-/// How the index was found.
+/// The state of the index at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IndexState {
     Opened,
-    /// Could not be read and was begun anew.
+    /// The index was unreadable and was recreated.
     Replaced {
         reason: String,
     },
-    /// Cannot be kept on disk at all; held in memory.
+    /// The index cannot be stored on disk, and is held in memory.
     InMemory {
         reason: String,
     },
 }
 
-/// What the factory knows of a channel.
+/// The state of a channel in the factory.
 #[derive(Debug)]
 enum Channel {
-    /// Its folder exists.
+    /// The channel's folder exists.
     Present,
-    /// It is being opened or removed.
+    /// The channel is being opened or removed.
     Busy,
-    /// It was opened; the second one lives as long as the writer.
+    /// The channel was opened. The second reference is alive as long as the writer is.
     Opened(Weak<Shared>, Weak<()>),
     /// A removal has begun and failed for this reason.
     HalfRemoved(String),
@@ -129,12 +128,12 @@ pub struct LedgerFactory {
 }
 
 impl LedgerFactory {
-    /// Opens the data folder, made when missing, and finishes removals that a crash has interrupted.
+    /// Opens the data folder, creating it if it is missing, and finishes removals that a crash interrupted.
     ///
     /// # Errors
     /// - [`FactoryError::Locked`]: another process uses it.
-    /// - [`FactoryError::Foreign`]: it is one of the reference implementation. Nothing was changed.
-    /// - [`FactoryError::Disk`]: as the operating system says.
+    /// - [`FactoryError::Foreign`]: the folder was written by Fabric. Nothing was changed.
+    /// - [`FactoryError::Disk`]: an I/O error occurred.
     pub fn open(options: LedgerOptions) -> Result<Self, FactoryError> {
         Self::open_with(options, &|_| Ok(()))
     }
@@ -157,7 +156,7 @@ impl LedgerFactory {
         Self::with_lock(&root, index, state, options, lock, hook)
     }
 
-    /// Like [`open`](Self::open) on any disk and with any index; `options.location` is not looked at.
+    /// Like [`open`](Self::open), with any disk and index. Ignores `options.location`.
     pub fn open_on(
         root: &Arc<dyn Directory>,
         index: Arc<dyn Index>,
@@ -197,7 +196,7 @@ impl LedgerFactory {
         Ok(factory)
     }
 
-    /// How the index was found; for the log.
+    /// The state of the index at startup, for logging.
     pub fn index_state(&self) -> &IndexState {
         &self.index_state
     }
@@ -213,7 +212,7 @@ impl LedgerFactory {
         self.lock_channels().keys().cloned().collect()
     }
 
-    /// Opens a channel's chain, at height 0 if there is none, and repairs what a crash has left.
+    /// Opens a channel's chain, or creates an empty one, and performs crash recovery.
     ///
     /// # Errors
     /// - [`OpenError::AlreadyOpen`]: its writer exists.
@@ -233,8 +232,8 @@ impl LedgerFactory {
         })
     }
 
-    /// A reader of the blocks before `damage`, which [`open_channel`](Self::open_channel) has found: a chain of
-    /// that height, which never grows. Changes nothing on disk.
+    /// Returns a reader of the blocks before the `damage` that [`open_channel`](Self::open_channel) reported. Its
+    /// height never grows. Changes nothing on disk.
     pub fn read_before(&self, channel: &ChannelId, damage: &Damage) -> Result<BlockReader, OpenError> {
         self.claim_to_open(channel)?;
         let shared = self.chain_folder(channel).map_err(|source| StoreError::Disk {
@@ -254,7 +253,7 @@ impl LedgerFactory {
         Ok(BlockReader::new(shared))
     }
 
-    /// Opening can take long, so the table of channels is not locked meanwhile.
+    /// Opening can be slow, so the channel is marked busy instead of keeping the table locked.
     fn claim_to_open(&self, channel: &ChannelId) -> Result<(), OpenError> {
         let mut channels = self.lock_channels();
         let channel = channel.clone();
@@ -279,7 +278,7 @@ impl LedgerFactory {
         BlockStore::open(channel, folder, Arc::clone(&self.index), self.options.limits())
     }
 
-    /// A channel's folder; its name is durable.
+    /// Returns a channel's folder, creating it durably if necessary.
     fn chain_folder(&self, channel: &ChannelId) -> io::Result<Arc<dyn Directory>> {
         let existed = has_entry(&*self.chains, channel.as_str())?;
         let folder = self.chains.folder(channel.as_str())?;
@@ -289,11 +288,11 @@ impl LedgerFactory {
         Ok(folder)
     }
 
-    /// Removes a channel's blocks and its part of the index, for good. Its writer must have been dropped;
-    /// its readers say from now on that the channel is gone.
+    /// Permanently removes a channel's blocks and index entries. Its writer must have been dropped. Its readers then
+    /// report that the channel was removed.
     ///
-    /// A marker is made first: once it is there, a crash or an error only delays the removal until the next
-    /// call or the next start.
+    /// A marker is written first. Once it exists, a crash or an error only delays the removal until the next call or
+    /// the next start.
     pub fn remove(&self, channel: &ChannelId) -> Result<(), RemoveError> {
         self.remove_with(channel, &|_| Ok(()))
     }
@@ -323,7 +322,7 @@ impl LedgerFactory {
         removed
     }
 
-    /// Answers what was known of the channel before.
+    /// Marks the channel busy, and returns its previous state.
     fn claim_to_remove(&self, channel: &ChannelId) -> Result<Channel, RemoveError> {
         let mut channels = self.lock_channels();
         match channels.get_mut(channel) {
@@ -342,21 +341,21 @@ impl LedgerFactory {
         make_marker(&*self.markers, channel).map_err(|source| remove_error(channel, source))
     }
 
-    /// Everything after the marker; each step may be done twice.
+    /// Performs the steps after the marker is written. Each step is idempotent.
     fn finish_removal(&self, channel: &ChannelId, hook: RemovalHook<'_>) -> Result<(), RemoveError> {
         self.refuse_foreign(channel)?;
         hook(channel).map_err(|source| RemoveError::Hook {
             channel: channel.clone(),
             source,
         })?;
-        // What a damaged index keeps is forgotten when the channel begins anew.
+        // Entries left in a corrupt index are discarded when the channel is recreated.
         let _ = self.index.forget(channel);
         remove_folder(&self.chains, channel.as_str())
             .and_then(|()| remove_marker(&*self.markers, channel))
             .map_err(|source| remove_error(channel, source))
     }
 
-    /// A folder of the reference implementation is not ours to remove.
+    /// Refuses to remove a folder that Fabric wrote.
     fn refuse_foreign(&self, channel: &ChannelId) -> Result<(), RemoveError> {
         let exists = has_entry(&*self.chains, channel.as_str());
         if !exists.map_err(|source| remove_error(channel, source))? {
@@ -387,7 +386,7 @@ impl LedgerFactory {
         Ok(())
     }
 
-    /// Finishes removals that an earlier process had begun. One that fails stays pending.
+    /// Finishes removals that an earlier process began. A removal that fails stays pending.
     fn finish_removals(&self, hook: RemovalHook<'_>) {
         let mut channels = self.lock_channels();
         channels.retain(|channel, known| {
@@ -435,7 +434,7 @@ fn remove_error(channel: &ChannelId, source: io::Error) -> RemoveError {
 fn take_lock(root: &dyn Directory) -> Result<Box<dyn LockGuard>, FactoryError> {
     let location = root.path();
     let taken = root.lock(LOCK_FILE).or_else(|error| {
-        // An empty folder may stand in its place.
+        // An empty folder may have the lock file's name.
         root.remove_folder(LOCK_FILE).map_err(|_| error)?;
         root.lock(LOCK_FILE)
     });
@@ -445,7 +444,7 @@ fn take_lock(root: &dyn Directory) -> Result<Box<dyn LockGuard>, FactoryError> {
     })
 }
 
-/// Makes the folders of chains and of removal markers, durable with their names.
+/// Durably creates the folders for chains and removal markers.
 fn make_folders(root: &Arc<dyn Directory>) -> io::Result<(Arc<dyn Directory>, Arc<dyn Directory>)> {
     let chains = root.folder(CHAINS)?;
     let pending = root.folder(PENDING)?;

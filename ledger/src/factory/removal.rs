@@ -1,4 +1,4 @@
-//! Removing a channel's files: each step is durable before the next, and each may be done twice.
+//! Removes a channel's files. Each step is idempotent, and durable before the next one starts.
 
 use std::io;
 use std::sync::Arc;
@@ -7,9 +7,8 @@ use protos::ChannelId;
 
 use crate::disk::{Directory, EntryKind};
 
-/// How the name of a marker ends.
 const MARKER_SUFFIX: &str = ".remove";
-/// How deep folders in a removed channel's folder may be; ours has none.
+/// Maximum nesting depth in a removed channel's folder. Ordain creates no subfolders there.
 const FOLDER_DEPTH_MAX: usize = 8;
 
 /// Removes the folder `name` in `parent`, if there is one; durable when it returns.
@@ -21,14 +20,14 @@ pub(super) fn remove_folder(parent: &Arc<dyn Directory>, name: &str) -> io::Resu
     parent.sync_dir()
 }
 
-/// Removes a folder and what is in it.
+/// Removes a folder recursively.
 fn remove_tree(parent: &Arc<dyn Directory>, name: &str, depth_left: usize) -> io::Result<()> {
     let folder = parent.folder(name)?;
     for entry in folder.list()? {
         match entry.kind {
             EntryKind::File => folder.remove_file(&entry.name)?,
             EntryKind::Folder if depth_left == 0 => {
-                return Err(io::Error::other("folders in it are too deep"));
+                return Err(io::Error::other("its subfolders are nested too deeply"));
             }
             EntryKind::Folder => remove_tree(&folder, &entry.name, depth_left - 1)?,
         }
@@ -61,7 +60,7 @@ pub(super) fn remove_marker(markers: &dyn Directory, channel: &ChannelId) -> io:
     }
 }
 
-/// True when `folder` has that name in it.
+/// Returns true if `folder` has an entry named `name`.
 pub(super) fn has_entry(folder: &dyn Directory, name: &str) -> io::Result<bool> {
     Ok(folder.list()?.iter().any(|entry| entry.name == name))
 }

@@ -1,4 +1,4 @@
-//! An index in memory, for simulation and for a node that can keep none on its disk.
+//! An in-memory index, for simulation and for nodes that cannot store an index on disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,17 +1,17 @@
-//! Where blocks are: some of them, so that the others are found from there.
+//! A sparse index of block locations.
 //!
-//! Every so many blocks one has an entry, number -> [`RecordLocation`]; from it a reader steps over the heads of the records that
-//! follow ([`crate::reader`]). So the index stays small however long a chain is.
+//! Blocks at regular intervals have an entry that maps their number to a [`RecordLocation`]. From there a reader skips
+//! over the heads of the following records ([`crate::reader`]). This keeps the index small even for a long chain.
 //!
-//! An index only saves time. It can be rebuilt from the segment files, so it is never synced while a block is
-//! written, and is rebuilt when it is missing, corrupt or behind. It gets only durable blocks, so recovery
-//! can rely on it for what was durable.
+//! The index is only an optimization. It is never synced while a block is written, and is rebuilt from the segment
+//! files when it is missing, corrupt or stale. It contains only durable blocks, so recovery can rely on it to know
+//! which blocks were durable.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`memory`] | an index that ends with the process |
-//! | [`on_disk`] | the one of a node |
-//! | `older` | the one that earlier versions had, for as long as it is there |
+//! | [`memory`] | an in-memory index |
+//! | [`on_disk`] | the persistent index of a node |
+//! | `older` | the index of earlier versions, if it still exists |
 
 pub mod memory;
 pub mod on_disk;
@@ -25,7 +25,7 @@ use crate::segment::RecordLocation;
 pub use memory::MemoryIndex;
 pub use on_disk::SledIndex;
 
-/// How far apart the blocks with an entry are: a reader steps over fewer records than that.
+/// The interval between indexed blocks. A reader skips fewer records than this.
 pub const STRIDE_BLOCKS: u64 = 64;
 
 /// The index failed. Blocks can be found without it.
@@ -48,14 +48,15 @@ pub enum IndexError {
 /// A block and its location.
 pub type Entry = (BlockNumber, RecordLocation);
 
-/// Where the records of blocks are, for all channels of a node.
+/// The locations of block records, for all channels of a node.
 pub trait Index: Send + Sync {
     /// The last block up to `number` that has an entry.
     fn nearest(&self, channel: &ChannelId, number: BlockNumber) -> Result<Option<Entry>, IndexError>;
 
     /// Adds durable blocks from `first` on, and replaces older entries of them.
     ///
-    /// Entries are kept of one block in [`STRIDE_BLOCKS`], of the last one in each segment file, and of the last one of all.
+    /// Only some entries are kept: one block in every [`STRIDE_BLOCKS`], the last block of each segment file, and the
+    /// newest block.
     fn insert(
         &self,
         channel: &ChannelId,
@@ -79,7 +80,7 @@ pub trait Index: Send + Sync {
     }
 }
 
-/// Which of the blocks from `first` on keep an entry.
+/// Selects the entries to keep among the blocks starting at `first`.
 fn kept(first: BlockNumber, locations: &[RecordLocation]) -> impl Iterator<Item = Entry> {
     let next = locations.iter().skip(1).map(Some).chain([None]);
     let row = (first.0..).map(BlockNumber).zip(locations).zip(next);
@@ -89,8 +90,8 @@ fn kept(first: BlockNumber, locations: &[RecordLocation]) -> impl Iterator<Item 
     .map(|((number, location), _)| (number, *location))
 }
 
-/// The row to insert together with the block `before` it, if that has an entry: it was the last one of all until now, and
-/// need not keep it.
+/// Prepends the location of the block `before` the new ones, if it has an entry. That block is no longer the newest, so
+/// its entry may be dropped.
 fn with_last_entry(
     before: Option<RecordLocation>,
     first: BlockNumber,

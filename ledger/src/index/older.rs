@@ -1,8 +1,8 @@
 //! The index of versions up to 0.x, which has an entry for each block, in a folder beside ours.
 //!
-//! It is kept, so that such a version can be used again and reads only the newer blocks. After a change of
-//! versions either index may be wrong, as a channel may have been removed and created again: it would then
-//! have more blocks than there are. So
+//! The older index is kept so that after a downgrade only the newer blocks must be read. After a version change either
+//! index may be wrong: a channel may have been removed and recreated, so that the index lists more blocks than exist.
+//! Therefore:
 //!
 //! * this version deletes the older index when a channel is removed or created, and
 //! * rebuilds its own index if the older one has changed.
@@ -12,7 +12,7 @@ use std::io;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-/// The file that every change of it writes to.
+/// The file that every change to the older index modifies.
 const FILE: &str = "db";
 
 /// A fingerprint that changes with each write. Empty if there is no such index.

@@ -11,7 +11,7 @@ use crate::segment::RecordLocation;
 
 /// Memory sled may use for its pages, for all channels together.
 const SLED_CACHE_BYTES: u64 = 16 << 20;
-/// How often, and how far apart, opening is tried while the file is locked: 2 seconds in all.
+/// Number of attempts, and their interval, to open a locked database: 2 seconds in total.
 const LOCK_TRIES: u32 = 200;
 const LOCK_WAIT: Duration = Duration::from_millis(10);
 /// The file with sled's log.
@@ -31,14 +31,14 @@ impl From<sled::Error> for IndexError {
     }
 }
 
-/// sled has no error kind for it.
+/// Matches the message, because sled has no error kind for this case.
 fn is_locked(error: &sled::Error) -> bool {
     matches!(error, sled::Error::Io(io) if io.to_string().contains("could not acquire lock"))
 }
 
-/// The index on disk: one sled database, a tree a channel, big-endian number -> location.
+/// The on-disk index: one sled database with one tree per channel, which maps big-endian block numbers to locations.
 ///
-/// sled may panic on a damaged file or a failing disk; that ends here as an [`IndexError`].
+/// sled may panic on a corrupt file or a failing disk. Such panics are converted to [`IndexError`].
 #[derive(Debug)]
 pub struct SledIndex {
     database: sled::Db,
@@ -47,8 +47,8 @@ pub struct SledIndex {
 }
 
 impl SledIndex {
-    /// Opens or makes the database in the folder `path`. An error also when there was something and sled
-    /// would begin anew over it.
+    /// Opens or creates the database in the folder `path`. Also fails if sled cannot recover an existing database and
+    /// would start from scratch.
     pub fn open(path: &Path) -> Result<Self, IndexError> {
         let existed = std::fs::metadata(path.join(SLED_FILE)).is_ok_and(|data| data.len() > 0);
         // No flushing thread: the store calls `flush`.
@@ -66,10 +66,10 @@ impl SledIndex {
         })
     }
 
-    /// Like [`open`](Self::open), where earlier versions keep an index of their own in the folder `older`.
+    /// Like [`open`](Self::open), for a data folder in which earlier versions keep their index in `older`.
     ///
-    /// An error also when that has changed since this one was open last: such a version has run in between, and may have
-    /// removed a channel and begun it anew, so that nothing in here counts.
+    /// Also fails if the older index has changed since this one was last open. An earlier version has then run in
+    /// between and may have recreated a channel, so this index cannot be trusted.
     pub fn open_beside(path: &Path, older: PathBuf) -> Result<Self, IndexError> {
         let index = Self {
             older: Some(older),
@@ -102,7 +102,7 @@ impl SledIndex {
 /// A dropped database releases its file a little later, on a thread of its own.
 #[expect(
     clippy::disallowed_methods,
-    reason = "only while starting, and only when an earlier one in the same process lets go"
+    reason = "only at startup, while an earlier instance in this process releases its lock"
 )]
 fn open_when_free(config: &sled::Config) -> sled::Result<sled::Db> {
     for _ in 0..LOCK_TRIES {

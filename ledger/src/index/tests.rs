@@ -2,7 +2,7 @@ use std::path::PathBuf;
 
 use super::*;
 
-/// Blocks in a file, and how long a record is.
+/// Blocks per file, and the length of a record.
 const FILE_BLOCKS: u64 = 150;
 const LEN: u64 = 100;
 
@@ -48,10 +48,10 @@ fn with_each_index(test: fn(&dyn Index)) {
 }
 
 #[test]
-fn one_block_in_so_many_has_an_entry_and_the_last_of_each_file_and_the_last_of_all() {
+fn index_keeps_stride_segment_ends_and_tip() {
     with_each_index(|index| {
         assert_eq!((entries(index), nearest(index, 5)), (vec![], None));
-        // However the blocks come.
+        // The result does not depend on how the blocks are batched.
         for blocks in [0..1, 1..2, 2..150, 150..151, 151..290, 290..310] {
             insert(index, blocks.clone());
             assert_eq!(index.height(&channel()).unwrap(), Height(blocks.end));
@@ -63,7 +63,7 @@ fn one_block_in_so_many_has_an_entry_and_the_last_of_each_file_and_the_last_of_a
 }
 
 #[test]
-fn what_is_inserted_again_takes_the_location_of_what_was_known() {
+fn reinserted_blocks_replace_old_entries() {
     with_each_index(|index| {
         let wrong = RecordLocation {
             segment: BlockNumber(0),
@@ -99,7 +99,7 @@ fn a_forgotten_channel_has_no_entry_and_others_keep_theirs() {
     });
 }
 
-/// A folder with an index of ours that knows 100 blocks, and one of an earlier version.
+/// A folder with a current index of 100 blocks, and an index of an earlier version.
 fn with_an_older_one() -> (tempfile::TempDir, PathBuf, PathBuf) {
     let folder = tempfile::tempdir().unwrap();
     let (ours, older) = (folder.path().join("ours"), folder.path().join("older"));
@@ -110,7 +110,7 @@ fn with_an_older_one() -> (tempfile::TempDir, PathBuf, PathBuf) {
 }
 
 #[test]
-fn an_index_counts_for_nothing_once_an_earlier_version_has_written_its_own() {
+fn index_is_outdated_after_older_index_changes() {
     let (_folder, ours, older) = with_an_older_one();
     let index = SledIndex::open_beside(&ours, older.clone()).unwrap();
     assert_eq!(index.height(&channel()).unwrap(), Height(100));
@@ -123,7 +123,7 @@ fn an_index_counts_for_nothing_once_an_earlier_version_has_written_its_own() {
 }
 
 #[test]
-fn a_channel_that_goes_takes_the_index_of_earlier_versions_with_it() {
+fn forgetting_a_channel_deletes_the_older_index() {
     let (_folder, ours, older) = with_an_older_one();
     let index = SledIndex::open_beside(&ours, older.clone()).unwrap();
     index.forget(&ChannelId::parse("gone").unwrap()).unwrap();

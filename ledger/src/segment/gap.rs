@@ -1,4 +1,4 @@
-//! Recovery goes on behind durable blocks that cannot be read, if intact ones follow.
+//! Lets recovery continue past unreadable durable blocks if intact ones follow.
 
 use std::io;
 
@@ -10,13 +10,14 @@ use super::recover::{Damage, RecoverError, RecoveryScan};
 use super::search::{behind, next_head};
 use crate::disk::File;
 
-/// Most blocks that may be missing in a row: what ten full segment files of tiny blocks hold.
+/// Maximum number of consecutive missing blocks: the content of ten full segment files of tiny blocks.
 const GAP_BLOCKS_MAX: u64 = 10 << 20;
-/// Most damaged places that are told of. A repair finds the others of a file by itself, and readers those of other files.
+/// Maximum number of damaged locations reported. A repair finds any others in the same file, and readers find those in
+/// other files.
 pub(crate) const DAMAGES_MAX: usize = 64;
 
 impl RecoveryScan<'_> {
-    /// Moves on to the next intact head of a file that another one follows, or to its end.
+    /// Advances to the next intact head in a closed segment file, or to its end.
     pub(super) fn skip_in_complete_file(
         &mut self,
         file: &dyn File,
@@ -25,20 +26,20 @@ impl RecoveryScan<'_> {
         next_file: BlockNumber,
         found: &mut dyn FnMut(RecordLocation),
     ) -> Result<(), RecoverError> {
-        // Where the disk cannot be read, the rest of the file is missing.
+        // On a read error, treat the rest of the file as missing.
         let next = next_head(file, self.at.offset, len, self.at.number).unwrap_or_default();
         let next = next.map(|(offset, head)| (offset, head.number));
         let next = next.filter(|(_, number)| *number < next_file);
         let (offset, number) = next.unwrap_or((len, next_file));
         if number == self.at.number {
-            // Bytes behind the last record: no block is missing.
+            // Trailing bytes after the last record: no block is missing.
             self.at.offset = len;
             return Ok(());
         }
         self.skip_to(number, offset, fault, found)
     }
 
-    /// Moves on to the next intact head of the file that grows, if every block before it was durable.
+    /// Advances to the next intact head in the active file, if every block before it was durable.
     pub(super) fn skip_in_last_file(
         &mut self,
         file: &dyn File,
@@ -55,8 +56,8 @@ impl RecoveryScan<'_> {
         }
     }
 
-    /// Goes on with block `number` at `offset`. Those before it are `found` where the first of them should be, so that a
-    /// read says what is wrong there.
+    /// Resumes with block `number` at `offset`. The skipped blocks are passed to `found` with the location of the first
+    /// of them, so that reading one reports the fault there.
     pub(super) fn skip_to(
         &mut self,
         number: BlockNumber,
@@ -65,7 +66,7 @@ impl RecoveryScan<'_> {
         found: &mut dyn FnMut(RecordLocation),
     ) -> Result<(), RecoverError> {
         let missing = number.0.saturating_sub(self.at.number.0);
-        // An intact block that does not follow the one before it was not damaged by the disk.
+        // An intact block that does not link to its predecessor is not disk corruption.
         if missing == 0 || missing > GAP_BLOCKS_MAX || fault == RecordFault::BrokenLink {
             return Err(self.damaged(fault));
         }
@@ -84,7 +85,7 @@ impl RecoveryScan<'_> {
         Ok(())
     }
 
-    /// The chain goes on from its newest block, so that one must be readable.
+    /// The newest block must be readable, because the next block links to it.
     pub(super) fn check_end(&self) -> Result<(), RecoverError> {
         match self.damages.last() {
             Some(damage) if self.at.previous.is_none() => Err(RecoverError::Damaged(damage.clone())),
@@ -92,7 +93,7 @@ impl RecoveryScan<'_> {
         }
     }
 
-    /// Up to which height the records behind the place of a fault knew blocks as durable.
+    /// Returns the highest durable height stored in the records after a fault.
     pub(super) fn known_by_later_records(&self, file: &dyn File, len: u64) -> io::Result<Height> {
         let from = behind(file, self.at.offset, self.at.number);
         let rest = len.saturating_sub(from);

@@ -31,7 +31,7 @@ impl Pruned {
         }
     }
 
-    /// As a version without record and marker leaves it.
+    /// The state left by a version that wrote no record or marker.
     fn without_record() -> Self {
         let pruned = Self::new();
         pruned.chain_folder().remove_file("archive.v1").unwrap();
@@ -343,7 +343,7 @@ fn corrupt_record_stops_pruning_but_not_reads() {
 }
 
 #[test]
-fn record_has_this_format() {
+fn record_format_is_stable() {
     let text = r#"{"archive":{"marker":"archive-0000000000000007.id","location":"s3://b/p"},"gaps":[{"start":0,"end":5}],"failed":[5],"hashes":{"9":"0102030405060708"}}"#;
     let record: Record = serde_json::from_str(text).unwrap();
     assert_eq!(record.required(BlockNumber(9)).to_string(), "blocks 5 to 8");

@@ -18,7 +18,7 @@ fn channel() -> ChannelId {
     ChannelId::parse("one").unwrap()
 }
 
-/// Blocks of which those in `configs` name themselves as the newest config. Chains of another `fill` have other hashes.
+/// Builds a chain whose config blocks are those in `configs`. Different values of `fill` produce different hashes.
 fn chain(count: u64, configs: &[u64], fill: u8) -> Vec<SealedBlock> {
     let (mut previous, mut config): (Hash, _) = ([0; 32], 0);
     let block = |number: u64| {
@@ -56,7 +56,7 @@ fn archive_on(disk: &SimDisk) -> ChannelArchive {
     Archive::with_part_bytes(FolderStore(disk.root()), SMALL_PARTS).channel(channel())
 }
 
-/// What a node does: archives all that is closed, and prunes all that is confirmed.
+/// Acts like a node: archives all closed segments, and prunes the confirmed ones.
 fn archive_and_prune(
     store: &mut BlockStore,
     archive: &ChannelArchive,
@@ -113,7 +113,7 @@ fn pruning_keeps_what_identifies_and_verifies_the_chain() {
 }
 
 #[test]
-fn a_pruned_chain_that_has_lost_its_segments_does_not_go_on_from_an_old_block() {
+fn pruned_chain_without_segments_does_not_resume() {
     let disk = SimDisk::new(1);
     let mut store = store_with(&disk, &chain(20, &[], 1));
     archive_and_prune(&mut store, &archive_on(&SimDisk::new(1)), usize::MAX).unwrap();
@@ -128,7 +128,7 @@ fn a_pruned_chain_that_has_lost_its_segments_does_not_go_on_from_an_old_block() 
 }
 
 #[test]
-fn a_repair_does_not_bring_back_a_segment_that_was_pruned_meanwhile() {
+fn repair_does_not_restore_a_pruned_segment() {
     let disk = SimDisk::new(1);
     let mut store = store_with(&disk, &chain(20, &[], 1));
     let mut repair = store.begin_repair(BlockNumber(0)).unwrap();
@@ -141,7 +141,7 @@ fn a_repair_does_not_bring_back_a_segment_that_was_pruned_meanwhile() {
 }
 
 #[test]
-fn a_chain_that_is_created_pruned_is_there_whole_or_not_at_all_and_goes_on() {
+fn pruned_chain_is_created_atomically_and_can_grow() {
     let blocks = chain(30, &[9], 1);
     let kept: Vec<_> = [0, 1, 8, 9, 20].map(|number| blocks[number].clone()).into();
     let mut created = 0;
@@ -175,7 +175,7 @@ fn a_chain_that_is_created_pruned_is_there_whole_or_not_at_all_and_goes_on() {
 }
 
 #[test]
-fn chains_of_one_name_in_one_archive_are_told_apart() {
+fn same_named_chains_in_one_archive_are_distinguished() {
     let shared = SimDisk::new(1);
     let chains = [1, 2].map(|fill| chain(20, &[], fill));
     let mut stores = chains
@@ -192,7 +192,7 @@ fn chains_of_one_name_in_one_archive_are_told_apart() {
 }
 
 #[test]
-fn no_flipped_bit_in_the_archive_is_confirmed_or_read_as_a_block() {
+fn flipped_bits_in_archive_are_detected() {
     let (stored, blocks) = (SimDisk::new(1), chain(6, &[], 1));
     let store = store_with(&SimDisk::new(1), &blocks);
     let (reader, segment) = (store.reader(), store.reader().segments()[0]);
@@ -220,7 +220,7 @@ fn no_flipped_bit_in_the_archive_is_confirmed_or_read_as_a_block() {
 }
 
 #[test]
-fn an_archive_has_these_names_and_this_manifest() {
+fn object_names_and_manifest_format_are_stable() {
     let stored = SimDisk::new(1);
     let reader = store_with(&SimDisk::new(1), &chain(6, &[], 1)).reader();
     archive_on(&stored).write(&reader, reader.segments()[0]).unwrap();
@@ -232,7 +232,7 @@ fn an_archive_has_these_names_and_this_manifest() {
     assert_eq!(found, include_str!("../manifest.txt"), "\n{found}");
 }
 
-/// A store that cannot be reached for a while, or acknowledges what it has not stored.
+/// A store that is temporarily unreachable, or acknowledges writes that it has not stored.
 #[derive(Debug)]
 struct Unreliable {
     store: FolderStore,
@@ -282,7 +282,7 @@ impl Random {
     }
 }
 
-/// One node whose two disks lose power at random, and whose archive is away now and then.
+/// A node whose two disks lose power at random, and whose archive is sometimes unreachable.
 struct Life {
     random: Random,
     disk: SimDisk,
@@ -290,7 +290,7 @@ struct Life {
     index: Arc<MemoryIndex>,
     blocks: Vec<SealedBlock>,
     configs: Vec<u64>,
-    /// The first block that it ever had in a segment.
+    /// The first block that the node ever had in a segment.
     joined: u64,
     durable: u64,
 }
@@ -324,7 +324,7 @@ impl Life {
         number <= 1 || verifies || number + 1 >= first
     }
 
-    /// Starts, checks what is there, works, and loses power. Answers the first block at the start.
+    /// Starts, checks the stored data, does some work and loses power. Returns the first block at startup.
     fn run(&mut self) -> u64 {
         let ledgers = factory(&self.disk, &self.index);
         let mut store = ledgers.open_channel(&channel()).unwrap();
@@ -386,7 +386,7 @@ impl Life {
 }
 
 #[test]
-fn nothing_that_was_to_be_kept_is_missing_after_crashes_and_lost_archives() {
+fn retained_blocks_survive_crashes_and_archive_outages() {
     live(300);
 }
 

@@ -1,11 +1,10 @@
-//! A disk in memory that loses what a power loss may lose.
+//! An in-memory disk that simulates data loss on power failure.
 //!
-//! It remembers for each file what was written against what was synced, and for each folder which names were
-//! changed since its last [`sync_dir`](Directory::sync_dir). [`SimDisk::crash`] then decides with a seed what
-//! of the difference survives: for a folder the earliest changes up to some point; for a file all of it, none,
-//! or a torn part in which any sector may be old, new or zero.
+//! The disk tracks the written and synced content of each file, and the names changed in each folder since its last
+//! [`sync_dir`](Directory::sync_dir). [`SimDisk::crash`] uses a seed to decide which unsynced changes survive: for a
+//! folder, a prefix of the changes; for a file, all, none, or a torn state in which any sector may be old, new or zero.
 //!
-//! On request it becomes full, fails a write, stops after a number of calls, or flips a bit.
+//! The disk can also be made to fill up, fail a write, stop after a number of calls, or flip a bit.
 
 mod state;
 
@@ -17,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::{Directory, Entry, File, LockGuard};
 use state::{Inode, State};
 
-/// A disk in memory with a seed. Clones are the same disk.
+/// A seeded in-memory disk. Clones share the same state.
 #[derive(Clone)]
 pub struct SimDisk(Arc<Mutex<State>>);
 
@@ -26,17 +25,17 @@ pub struct SimDisk(Arc<Mutex<State>>);
 pub enum Fault {
     /// The next [`File::write_at`] writes a part and fails.
     Write,
-    /// The next [`File::sync`] fails, and what it should have synced is lost.
+    /// The next [`File::sync`] fails, and the unsynced data is lost.
     Sync,
 }
 
 impl SimDisk {
-    /// An empty disk without bounds. Everything it does is a function of the calls and of `seed`.
+    /// Creates an empty disk of unlimited capacity. Its behaviour is determined by the calls and `seed`.
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State::new(seed))))
     }
 
-    /// Its outermost folder. Handles made before a [`crash`](Self::crash) do not work after it.
+    /// Returns the root folder. A [`crash`](Self::crash) invalidates all earlier handles.
     pub fn root(&self) -> Arc<dyn Directory> {
         let state = self.state();
         Arc::new(SimFolder {
@@ -52,24 +51,24 @@ impl SimDisk {
         self.state().crash();
     }
 
-    /// Another disk with all files as a program reads them now, whatever it did with this one's seed.
+    /// Returns an independent disk with all files in their current state, including unsynced changes.
     #[must_use]
     pub fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.state().copy())))
     }
 
-    /// Bounds the bytes in all files together; `None` takes the bound away. Beyond it writes fail with
-    /// [`io::ErrorKind::StorageFull`] after a part was written.
+    /// Limits the total size of all files. `None` removes the limit. A write that exceeds it fails with
+    /// [`io::ErrorKind::StorageFull`] after a partial write.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;
     }
 
-    /// Bytes in all files together.
+    /// The total size of all files, in bytes.
     pub fn used(&self) -> u64 {
         self.state().used()
     }
 
-    /// The next call of the kind fails.
+    /// Makes the next call of this kind fail.
     pub fn inject(&self, fault: Fault) {
         self.state().faults.push(fault);
     }
@@ -87,7 +86,7 @@ impl SimDisk {
         state.faults.clear();
     }
 
-    /// True when the calls granted by [`stop_after`](Self::stop_after) were not enough.
+    /// Returns true if the calls allowed by [`stop_after`](Self::stop_after) are used up.
     pub fn has_stopped(&self) -> bool {
         self.state().calls_left == Some(0)
     }

@@ -10,16 +10,16 @@ use crate::disk::{Entry, EntryKind};
 /// The unit that a power loss keeps or loses as a whole.
 const SECTOR_BYTES: usize = 512;
 
-/// Names a file or folder, whatever it is called.
+/// Identifies a file or folder independently of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Inode(u64);
 
 #[derive(Clone, Debug, Default)]
 struct FileState {
     content: Vec<u8>,
-    /// What a power loss keeps for sure.
+    /// The content that is guaranteed to survive a power loss.
     durable: Vec<u8>,
-    /// Below it the two are the same.
+    /// `content` and `durable` are equal below this offset.
     dirty_from: usize,
 }
 
@@ -27,7 +27,7 @@ struct FileState {
 struct FolderState {
     names: BTreeMap<String, Inode>,
     durable: BTreeMap<String, Inode>,
-    /// What happened to `durable` to become `names`, in order.
+    /// The changes from `durable` to `names`, in order.
     changes: Vec<Change>,
 }
 
@@ -56,7 +56,7 @@ impl Change {
     }
 }
 
-/// A generator of numbers from a seed (splitmix64).
+/// A seeded pseudorandom number generator.
 #[derive(Clone, Debug)]
 struct SplitMix64(u64);
 
@@ -76,7 +76,7 @@ impl SplitMix64 {
     }
 }
 
-/// Everything on the disk, and how it is to misbehave.
+/// The content of the disk and its fault settings.
 #[derive(Clone, Debug)]
 pub(super) struct State {
     files: BTreeMap<Inode, FileState>,
@@ -303,7 +303,7 @@ impl State {
         Ok(())
     }
 
-    /// The same files on a healthy disk that nobody has locked, all of it durable.
+    /// Copies the files to a healthy, unlocked disk on which everything is durable.
     pub(super) fn copy(&self) -> Self {
         let mut copy = self.clone();
         for file in copy.files.values_mut() {
@@ -319,7 +319,7 @@ impl State {
         copy
     }
 
-    /// Decides what survives, forgets the rest, and starts anew.
+    /// Decides which changes survive, discards the rest, and reboots.
     pub(super) fn crash(&mut self) {
         for folder in self.folders.values_mut() {
             let kept = self.chance.up_to(folder.changes.len());
@@ -406,7 +406,7 @@ impl State {
     }
 }
 
-/// What is left of a file after a power loss.
+/// Returns the content of a file after a power loss.
 fn survivor(file: &FileState, chance: &mut SplitMix64) -> Vec<u8> {
     match chance.up_to(3) {
         0 => file.durable.clone(),
@@ -422,7 +422,7 @@ fn survivor(file: &FileState, chance: &mut SplitMix64) -> Vec<u8> {
     }
 }
 
-/// Some sectors new, some as they were, some zero; some length between.
+/// Returns a mix of new, old and zeroed sectors, with a length between the old and the new one.
 fn torn(file: &FileState, chance: &mut SplitMix64) -> Vec<u8> {
     let (old, new) = (file.durable.len(), file.content.len());
     let len = old.min(new) + chance.up_to(old.abs_diff(new));

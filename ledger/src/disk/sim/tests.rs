@@ -9,7 +9,7 @@ fn survivor(disk: &SimDisk) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn it_passes_the_suite() {
+fn sim_disk_passes_the_suite() {
     let mut seed = 0;
     crate::suite::run(|| {
         seed += 1;
@@ -18,7 +18,7 @@ fn it_passes_the_suite() {
 }
 
 #[test]
-fn what_was_synced_survives_every_crash_and_the_rest_may_not() {
+fn only_synced_data_survives_every_crash() {
     let (mut lost, mut kept, mut torn, mut nameless) = (0, 0, 0, 0);
     for seed in 0..400 {
         let disk = SimDisk::new(seed);
@@ -63,7 +63,7 @@ fn the_same_seed_gives_the_same_crash() {
 }
 
 #[test]
-fn handles_from_before_a_crash_do_not_work_and_locks_are_free() {
+fn crash_invalidates_handles_and_releases_locks() {
     let disk = SimDisk::new(3);
     let root = disk.root();
     let file = root.create("f").unwrap();
@@ -77,7 +77,7 @@ fn handles_from_before_a_crash_do_not_work_and_locks_are_free() {
 }
 
 #[test]
-fn a_full_disk_takes_a_part_and_says_so() {
+fn full_disk_writes_partially_and_fails() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         let file = disk.root().create("f").unwrap();
@@ -92,7 +92,7 @@ fn a_full_disk_takes_a_part_and_says_so() {
 }
 
 #[test]
-fn a_failed_sync_loses_what_it_should_have_synced() {
+fn failed_sync_loses_unsynced_data() {
     let disk = SimDisk::new(5);
     let file = disk.root().create("f").unwrap();
     disk.root().sync_dir().unwrap();
@@ -116,7 +116,7 @@ fn a_stopped_disk_does_nothing_until_the_crash() {
 }
 
 #[test]
-fn a_copy_has_all_that_a_program_reads_and_goes_its_own_way() {
+fn copy_has_current_content_and_is_independent() {
     let disk = SimDisk::new(1);
     let root = disk.root();
     let file = root.create("f").unwrap();
