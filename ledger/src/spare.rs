@@ -1,6 +1,7 @@
-//! A second copy of one block, in a file of its own: that of the newest config, without which a channel cannot be opened.
+//! A spare copy of the newest config block, without which a channel cannot be opened, in a separate file.
 //!
-//! The file is one record as in the segments. It is not synced: whoever reads it verifies it, and has the original as a rule.
+//! The file contains one record in the segment format. It is not synced, because readers verify it and normally have
+//! the original.
 
 use std::io;
 use std::sync::Arc;
@@ -12,22 +13,22 @@ use crate::segment::record::Head;
 use crate::segment::recover::{read_head, read_record};
 
 const NAME: &str = "config.copy";
-/// Its name until it is whole.
+/// The temporary name while the file is written.
 const UNFINISHED: &str = "config.tmp";
 
-/// The block that is there, if it is intact.
+/// Reads the copy, if it is intact.
 pub(crate) fn read(folder: &dyn Directory) -> Option<SealedBlock> {
     let (file, head) = open(folder)?;
     read_record(&*file, 0, head.record_bytes(), head.number).ok()
 }
 
-/// Block `number`, if that is the one.
+/// Reads the copy, if it is block `number`.
 pub(crate) fn read_block(folder: &dyn Directory, number: BlockNumber) -> Option<SealedBlock> {
     let is_there = open(folder).is_some_and(|(_, head)| head.number == number);
     is_there.then(|| read(folder))?
 }
 
-/// Takes the place of the earlier copy.
+/// Replaces the previous copy.
 pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<()> {
     let number = block.number();
     let head = Head::of(number, Height(number.0), block.bytes());

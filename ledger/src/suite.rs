@@ -1,8 +1,8 @@
 //! Tests that every disk must pass: [`RealDisk`](crate::disk::RealDisk), [`SimDisk`](crate::disk::SimDisk)
 //! and any other.
 //!
-//! Each test gets an empty folder of its own and panics with what went wrong. Power losses are not tested,
-//! since a test cannot cause one on a real disk.
+//! Each test gets its own empty folder and panics on failure. Power loss is not tested, since a test cannot cause one
+//! on a real disk.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::disk::{Directory, Entry, EntryKind, File};
 use crate::index::MemoryIndex;
 use crate::{BlockStore, LedgerFactory, LedgerOptions, OpenError};
 
-/// One test: its name is the sentence it proves.
+/// A test and a description of the behaviour that it checks.
 pub type DiskTest = (&'static str, fn(&Arc<dyn Directory>));
 
 pub const TESTS: [DiskTest; 11] = [
@@ -22,31 +22,31 @@ pub const TESTS: [DiskTest; 11] = [
         "a file is written in parts and read back",
         parts_are_written_in_a_row,
     ),
-    ("a read ends with the file", a_read_ends_with_the_file),
+    ("a read stops at the end of the file", a_read_ends_with_the_file),
     (
-        "a file is cut and extended with zeros",
+        "a file is truncated and extended with zeros",
         a_file_is_cut_and_extended,
     ),
-    ("a name is taken once and found again", a_name_is_taken_once),
-    ("a rename takes the place of a file", a_rename_takes_the_place),
+    (
+        "a name can be created once and is then listed",
+        a_name_is_taken_once,
+    ),
+    ("a rename replaces an existing file", a_rename_takes_the_place),
     (
         "a removed file is read through open handles",
         a_removed_file_stays_readable,
     ),
-    ("folders nest and go when they are empty", folders_nest),
+    ("folders nest and can be removed when empty", folders_nest),
     ("a lock has one holder", a_lock_has_one_holder),
     ("a chain is read back after a restart", a_chain_survives_a_restart),
     (
-        "a removed channel can be made anew",
+        "a removed channel can be recreated",
         a_removed_channel_begins_anew,
     ),
-    (
-        "channels do not notice each other",
-        channels_do_not_notice_each_other,
-    ),
+    ("channels are independent", channels_do_not_notice_each_other),
 ];
 
-/// Runs all tests, each in a folder that `make` has just made.
+/// Runs all tests, each in a new folder from `make`.
 pub fn run(mut make: impl FnMut() -> Arc<dyn Directory>) {
     for (name, test) in TESTS {
         println!("disk suite: {name}");
@@ -70,9 +70,9 @@ fn parts_are_written_in_a_row(disk: &Arc<dyn Directory>) {
     let file = disk.create("f").expect("create");
     assert!(file.is_empty().expect("length"));
     file.write_at(0, &[b"ab", b"", b"c"]).expect("write");
-    file.write_at(3, &[b"de"]).expect("write behind it");
-    file.write_at(1, &[b"B"]).expect("write inside it");
-    file.write_at(5, &[b"f"]).expect("write behind it again");
+    file.write_at(3, &[b"de"]).expect("append");
+    file.write_at(1, &[b"B"]).expect("overwrite");
+    file.write_at(5, &[b"f"]).expect("append again");
     file.sync().expect("sync");
     assert_eq!(content(&*file), b"aBcdef");
     assert_eq!(content(&*disk.open("f").expect("open")), b"aBcdef");
@@ -85,7 +85,7 @@ fn a_read_ends_with_the_file(disk: &Arc<dyn Directory>) {
     assert_eq!(file.read_at(0, &mut buffer).expect("read"), 3);
     assert_eq!(file.read_at(2, &mut buffer).expect("read at the end"), 2);
     assert_eq!(&buffer[..2], b"cd");
-    assert_eq!(file.read_at(9, &mut buffer).expect("read behind the end"), 0);
+    assert_eq!(file.read_at(9, &mut buffer).expect("read past the end"), 0);
 }
 
 fn a_file_is_cut_and_extended(disk: &Arc<dyn Directory>) {
@@ -94,7 +94,7 @@ fn a_file_is_cut_and_extended(disk: &Arc<dyn Directory>) {
     file.truncate(2).expect("cut");
     file.truncate(3).expect("extend");
     assert_eq!(content(&*file), b"ab\0");
-    file.write_at(3, &[b"e"]).expect("write behind it");
+    file.write_at(3, &[b"e"]).expect("append");
     file.sync().expect("sync");
     assert_eq!(content(&*file), b"ab\0e");
 }
@@ -231,7 +231,7 @@ fn a_removed_channel_begins_anew(disk: &Arc<dyn Directory>) {
     assert!(reader.get(BlockNumber(0)).is_err(), "removed, and still there");
     assert!(factory.channels().is_empty());
     assert!(factory.remove(&name).is_err(), "removed twice");
-    let mut store = factory.open_channel(&name).expect("open anew");
+    let mut store = factory.open_channel(&name).expect("reopen");
     assert_eq!(store.height(), Height::EMPTY);
     fill(&mut store, &chain(3));
     assert_eq!(read(&store), chain(3));

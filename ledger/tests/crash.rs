@@ -1,5 +1,5 @@
-//! Random appends, syncs, crashes, full disks and flipped bits on the simulated disk, from seeds. What readers
-//! have seen is there after every crash; what is there is the beginning of one unbroken chain.
+//! Seeded random appends, syncs, crashes, full disks and flipped bits on the simulated disk. Blocks that readers have
+//! seen survive every crash, and the stored blocks are always a prefix of one unbroken chain.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ const SEEDS: u64 = 3000;
 const STEPS: u64 = 60;
 const CHAIN_BLOCKS_MAX: usize = 200;
 
-/// A seeded generator of its own: the disk's must not depend on what the test draws.
+/// A separate seeded generator, so that the disk's behaviour does not depend on the test's draws.
 struct Chance(u64);
 
 impl Chance {
@@ -79,7 +79,7 @@ impl World {
         LedgerFactory::open_on(&self.disk.root(), index, options).unwrap()
     }
 
-    /// Opens the channel and checks what is there.
+    /// Opens the channel and checks its content.
     fn open(&mut self) -> (LedgerFactory, BlockStore) {
         let factory = self.factory();
         let store = factory
@@ -134,7 +134,7 @@ impl World {
         self.seen = store.height();
     }
 
-    /// Prepares some trouble for one life of the process.
+    /// Injects a fault for one run of the process.
     fn prepare_trouble(&mut self) {
         match self.chance.below(6) {
             0 => self.disk.inject(Fault::Write),
@@ -144,7 +144,7 @@ impl World {
         }
     }
 
-    /// One life of the process. It ends with a power loss, or by being killed, or well.
+    /// One run of the process, which ends with a power loss, a kill or a clean exit.
     fn live(&mut self) {
         let (factory, mut store) = self.open();
         self.prepare_trouble();
@@ -156,7 +156,7 @@ impl World {
             self.disk.crash();
         }
         drop((store, factory));
-        // Otherwise the process was killed at that call, and the machine goes on.
+        // Otherwise the process was killed at that call, and the machine keeps running.
         if self.disk.has_stopped() && self.chance.below(2) == 0 {
             self.disk.crash();
         }
@@ -168,7 +168,7 @@ impl World {
 }
 
 #[test]
-fn what_readers_saw_survives_and_what_is_there_is_one_chain() {
+fn published_blocks_survive_crashes_as_one_chain() {
     let mut longest = Height::EMPTY;
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
@@ -196,7 +196,7 @@ fn place_for_a_flip(world: &mut World) -> (PathBuf, u64, usize) {
 }
 
 #[test]
-fn a_flipped_bit_is_named_or_costs_at_most_the_last_group_of_blocks() {
+fn flipped_bit_is_reported_or_loses_only_last_group() {
     let (mut named, mut cut) = (0, 0);
     for seed in 0..1000 {
         let mut world = World::new(seed);
@@ -240,7 +240,7 @@ fn a_flipped_bit_is_named_or_costs_at_most_the_last_group_of_blocks() {
                 assert_eq!(store.height(), vouched, "seed {seed}");
             }
             Ok(store) if index_kept => {
-                // Not read again on opening; reading it names it.
+                // The block was not reread on open, so reading it must report the damage.
                 assert_eq!(store.height(), vouched, "seed {seed}");
                 let found = store.reader().iter(BlockNumber(0)).find_map(Result::err);
                 let text = found.expect("the flip went unnoticed").to_string();
@@ -261,7 +261,7 @@ fn a_flipped_bit_is_named_or_costs_at_most_the_last_group_of_blocks() {
     assert!(named > 300 && cut > 10, "{named} named, {cut} cut");
 }
 
-/// Removes the channel on a disk that stops after `calls`; true if it came to its end.
+/// Removes the channel on a disk that stops after `calls`. Returns true if the removal finished.
 fn remove_with(world: &mut World, calls: u64) -> bool {
     let factory = world.factory();
     world.disk.stop_after(calls);
@@ -272,7 +272,7 @@ fn remove_with(world: &mut World, calls: u64) -> bool {
 }
 
 #[test]
-fn a_removal_interrupted_at_any_step_is_finished_or_was_never_begun() {
+fn interrupted_removal_is_atomic() {
     let mut outcomes = [0, 0];
     for seed in 0..400 {
         let mut world = World::new(seed);
@@ -309,7 +309,7 @@ fn a_removal_interrupted_at_any_step_is_finished_or_was_never_begun() {
 }
 
 #[test]
-fn whatever_is_in_a_segment_file_opening_answers_with_a_chain_or_an_error() {
+fn arbitrary_segment_content_yields_chain_or_error() {
     let (mut opened, mut refused) = (0, 0);
     for seed in 0..3000 {
         let mut world = World::new(seed);

@@ -74,7 +74,7 @@ fn a_reopened_folder_reads_nothing_again() {
 }
 
 #[test]
-fn a_missing_or_spoilt_index_is_rebuilt() {
+fn missing_or_corrupt_index_is_rebuilt() {
     let folder = tempfile::tempdir().unwrap();
     grow(
         &mut open(folder.path()).open_channel(&channel("one")).unwrap(),
@@ -111,7 +111,7 @@ fn a_missing_or_spoilt_index_is_rebuilt() {
 }
 
 #[test]
-fn a_second_user_of_the_folder_is_told_so() {
+fn second_open_of_locked_folder_fails() {
     let folder = tempfile::tempdir().unwrap();
     let first = open(folder.path());
     let error = LedgerFactory::open(options(folder.path())).unwrap_err();
@@ -123,7 +123,7 @@ fn a_second_user_of_the_folder_is_told_so() {
 }
 
 #[test]
-fn nobody_else_can_read_what_is_made() {
+fn created_files_are_private_to_owner() {
     let folder = tempfile::tempdir().unwrap();
     let location = folder.path().join("a/b");
     grow(&mut open(&location).open_channel(&channel("one")).unwrap(), 5);
@@ -131,7 +131,7 @@ fn nobody_else_can_read_what_is_made() {
     while let Some(path) = to_visit.pop() {
         let data = fs::metadata(&path).unwrap();
         assert_eq!(data.permissions().mode() & 0o077, 0, "{}", path.display());
-        // sled makes files as it likes; their folder is closed.
+        // sled chooses its own file modes, but their folder is private.
         if data.is_dir() && !path.ends_with(INDEX) {
             to_visit.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
         }
@@ -155,13 +155,13 @@ fn picture(root: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn a_channel_of_the_reference_implementation_is_refused_and_left_alone() {
+fn fabric_channel_folder_is_rejected_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let foreign = folder.path().join("chains/theirs");
     fs::create_dir_all(&foreign).unwrap();
     fs::write(foreign.join("blockfile_000000"), b"blocks").unwrap();
     fs::create_dir_all(folder.path().join("pendingops/remove")).unwrap();
-    // Somebody put it into a folder of ours.
+    // The Fabric channel was copied into an Ordain data folder.
     fs::write(folder.path().join("ordain.lock"), b"").unwrap();
     for marked in [false, true] {
         if marked {
@@ -189,7 +189,7 @@ fn a_channel_of_the_reference_implementation_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_data_folder_of_the_reference_implementation_is_refused_and_nothing_in_it_changes() {
+fn fabric_data_folder_is_rejected_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let chain = folder.path().join("chains/theirs");
     fs::create_dir_all(&chain).unwrap();
@@ -209,7 +209,7 @@ fn a_data_folder_of_the_reference_implementation_is_refused_and_nothing_in_it_ch
 }
 
 #[test]
-fn an_index_of_the_reference_implementation_is_refused_and_left_alone() {
+fn fabric_index_is_rejected_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let index = folder.path().join("index");
     fs::create_dir_all(&index).unwrap();
@@ -221,7 +221,7 @@ fn an_index_of_the_reference_implementation_is_refused_and_left_alone() {
 }
 
 #[test]
-fn one_damaged_channel_does_not_keep_the_others_from_opening() {
+fn damaged_channel_does_not_affect_other_channels() {
     let folder = tempfile::tempdir().unwrap();
     let factory = open(folder.path());
     for name in ["bad", "good"] {
@@ -249,7 +249,7 @@ fn one_damaged_channel_does_not_keep_the_others_from_opening() {
 }
 
 #[test]
-fn a_channel_whose_blocks_are_all_gone_is_named_until_the_index_forgets_it() {
+fn lost_channel_is_reported_until_index_forgets_it() {
     let folder = tempfile::tempdir().unwrap();
     let factory = open(folder.path());
     for name in ["emptied", "gone", "here", "removed"] {
@@ -287,7 +287,7 @@ fn a_removal_that_an_earlier_process_began_is_finished() {
 }
 
 #[test]
-fn an_empty_channel_folder_is_a_chain_of_height_0_even_if_the_index_knows_more() {
+fn empty_channel_folder_has_height_0_despite_index() {
     let folder = tempfile::tempdir().unwrap();
     grow(
         &mut open(folder.path()).open_channel(&channel("one")).unwrap(),

@@ -5,12 +5,12 @@
 //!                  blocks-0000000000000000<n>.v1    blocks n.., the one that grows
 //! ```
 //!
-//! A file is named by the first block in it and by the version of the record format. It is a row of
-//! records (`record.rs`) and nothing else. A block is never split; a file that has reached its size is synced
-//! before the next one is made, so a file that is not the last one is complete.
+//! A file's name has its first block and the record format version. The file contains only a sequence of records
+//! (`record.rs`). A block is never split. A full file is synced before the next one is created, so every file but the
+//! last is complete.
 //!
-//! `SegmentWriter` appends and syncs; `recover.rs` finds out after a start how far the files are intact, and `gap.rs` what is
-//! missing before that.
+//! `SegmentWriter` appends and syncs. At startup, `recover.rs` determines how far the files are intact, and `gap.rs`
+//! handles blocks that are missing before that point.
 
 pub(crate) mod gap;
 pub(crate) mod record;
@@ -28,43 +28,42 @@ use crate::disk::{Directory, Entry, EntryKind, File, is_disk_full};
 use crate::kept;
 use record::Head;
 
-/// How a segment file's name begins.
 const NAME_PREFIX: &str = "blocks-";
-/// How the name of one with the present record format ends.
+/// The file name suffix for the current record format.
 const NAME_SUFFIX: &str = ".v1";
-/// How files of the reference implementation are named.
+/// The prefix of Fabric's block files.
 pub(crate) const FOREIGN_PREFIX: &str = "blockfile_";
 
-/// Where a block's record is.
+/// The location of a block's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordLocation {
-    /// First block of the segment file it is in.
+    /// First block of the containing segment file.
     pub segment: BlockNumber,
-    /// Where its record begins, in bytes.
+    /// Byte offset of the record.
     pub offset: u64,
     /// Length of the record, head included, in bytes.
     pub len: u64,
 }
 
 impl RecordLocation {
-    /// Where the record ends.
+    /// The offset after the record.
     pub(crate) fn end(&self) -> u64 {
         self.offset.saturating_add(self.len)
     }
 }
 
-/// Where the record of a block begins.
+/// The start of a block's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordStart {
     pub(crate) number: BlockNumber,
-    /// First block of the segment file it is in.
+    /// First block of the containing segment file.
     pub(crate) segment: BlockNumber,
-    /// Where in the file, in bytes.
+    /// Byte offset in the file.
     pub(crate) offset: u64,
 }
 
 impl RecordStart {
-    /// That of a block whose location is known.
+    /// The start of the record at `location`.
     pub(crate) fn of(number: BlockNumber, location: &RecordLocation) -> Self {
         Self {
             number,
@@ -73,7 +72,7 @@ impl RecordStart {
         }
     }
 
-    /// The first one in the segment file that begins with `first`.
+    /// The start of the first record in the segment file that begins with `first`.
     pub(crate) fn beginning(first: BlockNumber) -> Self {
         Self {
             number: first,
@@ -82,7 +81,7 @@ impl RecordStart {
         }
     }
 
-    /// The next one in the file, behind a record of `bytes`.
+    /// The start of the next record, given this record's length in `bytes`.
     pub(crate) fn next(self, bytes: u64) -> Self {
         Self {
             number: self.number.next(),
@@ -97,7 +96,7 @@ pub(crate) fn file_name(first: BlockNumber) -> String {
     format!("{NAME_PREFIX}{:020}{NAME_SUFFIX}", first.0)
 }
 
-/// What a file in a channel's folder is.
+/// The type of a file in a channel's folder.
 #[derive(Debug, PartialEq, Eq)]
 enum FileKind {
     Segment(BlockNumber),
@@ -133,13 +132,13 @@ fn classify(name: &str) -> FileKind {
 /// Why a channel's folder cannot be used at all. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderFault {
-    /// It holds block files of the reference implementation.
+    /// The folder contains Fabric's block files.
     #[error(
         "{file} is a block file of the reference implementation, nothing was changed; `orderer ledger import \
          --fabric` copies the channels of such a folder into another one"
     )]
     Foreign { file: PathBuf },
-    /// It holds segment files of a version this program does not know.
+    /// The folder contains segment files of an unknown version.
     #[error("{file} was written in a format this version does not read, nothing was changed")]
     OtherVersion { file: PathBuf },
     /// The folder cannot be read.
@@ -154,7 +153,7 @@ pub(crate) struct Listing {
     pub(crate) first: BlockNumber,
     /// The first blocks of the segment files from there on, ascending.
     pub(crate) segments: Vec<BlockNumber>,
-    /// Single blocks before it.
+    /// Individual blocks kept before `first`.
     pub(crate) kept: BTreeSet<BlockNumber>,
     /// Names of files that an interrupted pruning has left.
     pub(crate) leftovers: Vec<String>,
@@ -194,7 +193,7 @@ pub(crate) fn list(folder: &dyn Directory) -> Result<Listing, FolderFault> {
     Ok(listing)
 }
 
-/// Removes empty folders that stand where segment files should be: no file could be made there.
+/// Removes empty folders that have the names of segment files, and would prevent creating those files.
 pub(crate) fn remove_folders(folder: &dyn Directory) {
     let entries = folder.list().unwrap_or_default();
     let in_the_way = |entry: &&Entry| {
@@ -205,16 +204,16 @@ pub(crate) fn remove_folders(folder: &dyn Directory) {
     }
 }
 
-/// A write that went wrong.
+/// A failed write.
 #[derive(Debug)]
 pub(crate) struct WriteFault {
     pub(crate) file: PathBuf,
     pub(crate) source: io::Error,
-    /// True when the disk was full and the files end again where they are known to be good.
+    /// True if the disk was full and the files were truncated to their last known good state.
     pub(crate) cut_back: bool,
 }
 
-/// The end of the log: the file that grows.
+/// Appends to the active segment file.
 #[derive(Debug)]
 pub(crate) struct SegmentWriter {
     folder: Arc<dyn Directory>,
@@ -222,7 +221,7 @@ pub(crate) struct SegmentWriter {
     active: Option<ActiveSegment>,
     /// The block the next record holds.
     next: BlockNumber,
-    /// Every block below it is on disk for good.
+    /// Every block below this height is durable.
     durable: Height,
 }
 
@@ -252,11 +251,11 @@ impl ActiveSegment {
         Ok(())
     }
 
-    /// Cuts the file to `end` and asks the disk whether that is so.
+    /// Truncates the file to `end`, and verifies the new length.
     fn cut_back(&mut self, end: u64) -> io::Result<()> {
         self.file.truncate(end)?;
         if self.file.len()? != end {
-            return Err(io::Error::other("the file was not cut"));
+            return Err(io::Error::other("the file was not truncated"));
         }
         self.end = end;
         Ok(())
@@ -264,7 +263,7 @@ impl ActiveSegment {
 }
 
 impl SegmentWriter {
-    /// Goes on after recovery: `last` is the newest file and its good length, all of it durable.
+    /// Resumes after recovery. `last` is the newest file and its valid length, all of which is durable.
     pub(crate) fn resume(
         folder: Arc<dyn Directory>,
         segment_bytes_max: u64,
@@ -285,16 +284,16 @@ impl SegmentWriter {
         self.next
     }
 
-    /// Every block below it is durable. It can be ahead of the last [`sync`](Self::sync), as a full file is
-    /// synced on its own.
+    /// The height below which all blocks are durable. It can be ahead of the last [`sync`](Self::sync), because a full
+    /// file is synced automatically.
     pub(crate) fn durable(&self) -> Height {
         self.durable
     }
 
     /// Writes the record of the next block. Not yet durable.
     ///
-    /// When the disk is full, the log is cut back and the call may be repeated, beginning with
-    /// [`next`](Self::next): that is this block, or an earlier one if completing the file before failed.
+    /// If the disk is full, the log is truncated and the caller may retry from [`next`](Self::next). That is this
+    /// block, or an earlier one if syncing the previous file failed.
     pub(crate) fn append(&mut self, head: &Head, block: &[u8]) -> Result<RecordLocation, WriteFault> {
         if self
             .active
@@ -322,8 +321,8 @@ impl SegmentWriter {
 
     /// Makes everything appended durable.
     ///
-    /// When the disk is full, what was appended since the last sync is cut off again, since a failed sync
-    /// leaves open what of it is on disk: [`next`](Self::next) tells where the log ends now.
+    /// If the disk is full, everything appended since the last sync is truncated, because a failed sync leaves its
+    /// state on disk unknown. [`next`](Self::next) then returns the new end of the log.
     pub(crate) fn sync(&mut self) -> Result<(), WriteFault> {
         let Some(active) = self.active.as_mut() else {
             return Ok(());
@@ -339,12 +338,12 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Ends the file that grows, which must be synced: the next record begins another one.
+    /// Closes the active file, which must be synced. The next record starts a new file.
     pub(crate) fn end_file(&mut self) {
         self.active = None;
     }
 
-    /// Completes the file that grows and begins the next one. The new name is durable before a block is in it.
+    /// Syncs the active file and starts the next one. The new name is durable before any block is written to it.
     fn roll(&mut self) -> Result<(), WriteFault> {
         self.sync()?;
         let name = file_name(self.next);
@@ -354,7 +353,7 @@ impl SegmentWriter {
         });
         match made {
             Ok(file) => self.active = Some(ActiveSegment::new(self.next, file, 0)),
-            // An empty file may be left; the next try takes it.
+            // An empty file may be left, which the next attempt reuses.
             Err(source) => {
                 return Err(WriteFault {
                     file: self.folder.path().join(name),
@@ -366,7 +365,7 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// A new file; one that an earlier try left empty is as good.
+    /// Creates a file, or reuses an empty one from an earlier attempt.
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
         match self.folder.create(name) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -377,7 +376,7 @@ impl SegmentWriter {
         }
     }
 
-    /// An error of the file that grows.
+    /// Builds an error for the active file.
     fn fault(&self, source: io::Error, cut_back: bool) -> WriteFault {
         let first = self.active.as_ref().map_or(self.next, |active| active.first);
         WriteFault {
@@ -393,7 +392,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_sort_like_numbers_and_are_told_apart() {
+    fn file_names_sort_numerically_and_are_classified() {
         assert_eq!(file_name(BlockNumber(42)), "blocks-00000000000000000042.v1");
         assert_eq!(
             classify("blocks-00000000000000000042.v1"),

@@ -4,9 +4,9 @@
 //! version: u8 = 1 | number: u64 | durable: u64 | len: u32 | body crc32c: u32 | head crc32c: u32 | block bytes
 //! ```
 //!
-//! All integers little endian, lengths in bytes. The head crc covers the bytes of the head before it, the
-//! body crc the block bytes. `durable` is the height that was synced when the record was written: a record
-//! that cannot be read, followed by one that knew it to be durable, was damaged later and is no torn write.
+//! All integers are little endian, and lengths are in bytes. The head CRC covers the preceding bytes of the head, and
+//! the body CRC covers the block. `durable` is the synced height when the record was written. If a later record shows
+//! that an unreadable one was durable, the unreadable record is corrupt rather than torn.
 
 use bincode::config::{Configuration, Fixint, LittleEndian};
 use protos::{BlockNumber, Height};
@@ -17,10 +17,10 @@ const VERSION: u8 = 1;
 /// Length of a record's head in bytes.
 pub(crate) const HEAD_BYTES: usize = 29;
 
-/// How many of them the head crc covers.
+/// Number of head bytes that the head CRC covers.
 const HEAD_BYTES_CHECKED: usize = HEAD_BYTES - 4;
 
-/// Longest block that is stored. Ten times what the default message limit of gRPC lets in.
+/// Maximum block size: ten times the default gRPC message limit.
 pub(crate) const BLOCK_BYTES_MAX: usize = 1 << 30;
 
 /// Longest record: head and block.
@@ -39,7 +39,7 @@ struct HeadOnDisk {
     head_crc: u32,
 }
 
-/// What the head of a record says about the block that follows it.
+/// The head of a record, which describes the block that follows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) number: BlockNumber,
@@ -51,7 +51,7 @@ pub(crate) struct Head {
     pub(crate) body_crc: u32,
 }
 
-/// Why bytes are no record.
+/// The reason that a record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordFault {
     /// The file ends inside the record.
@@ -64,15 +64,15 @@ pub enum RecordFault {
     #[error("the checksum over the block does not match")]
     Body,
     /// An intact record of another block.
-    #[error("holds block {found} in its place")]
+    #[error("the record contains block {found} instead")]
     WrongNumber { found: BlockNumber },
-    /// The checksum matches, but the bytes are no block.
+    /// The checksum matches, but the bytes are not a block.
     #[error("the bytes are not a block of that number")]
     NotABlock,
-    /// The disk says so.
+    /// The disk returned an I/O error.
     #[error("the disk cannot read it")]
     Unreadable,
-    /// The block does not name the one before it.
+    /// The block does not link to its predecessor.
     #[error("its previous hash is not the hash of the block before it")]
     BrokenLink,
 }
@@ -96,7 +96,7 @@ impl Head {
         HEAD_BYTES as u64 + u64::from(self.len)
     }
 
-    /// The head as it stands on disk.
+    /// Encodes the head in its on-disk format.
     pub(crate) fn encode(&self) -> [u8; HEAD_BYTES] {
         let mut out = [0; HEAD_BYTES];
         let mut head = HeadOnDisk {
@@ -116,7 +116,7 @@ impl Head {
     /// Reads a head; its version and checksum are checked.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
         let bytes = bytes.get(..HEAD_BYTES).ok_or(RecordFault::Short)?;
-        // The first byte rules out most places when a damaged file is searched.
+        // Checking the first byte quickly rules out most offsets when a corrupt file is searched.
         if bytes[0] != VERSION {
             return Err(RecordFault::Head);
         }
@@ -146,7 +146,7 @@ impl Head {
     }
 }
 
-/// Fixed-size integers into a buffer of their exact size: cannot fail, and a test pins the size.
+/// Encodes the head. This cannot fail, because the integers have a fixed size and a test pins the total.
 fn fill(head: &HeadOnDisk, out: &mut [u8; HEAD_BYTES]) {
     let written = bincode::encode_into_slice(head, out, FORMAT);
     debug_assert_eq!(written.ok(), Some(HEAD_BYTES));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_has_these_bytes() {
+    fn head_encoding_is_stable() {
         let golden = [
             1, // version
             0x02, 0x01, 0, 0, 0, 0, 0, 0, // number
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_bit_in_a_head_goes_unnoticed() {
+    fn every_flipped_head_bit_is_detected() {
         let intact = sample().encode();
         for bit in 0..HEAD_BYTES * 8 {
             let mut bytes = intact;
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_in_the_body_or_a_short_one_is_noticed() {
+    fn corrupt_or_short_body_is_detected() {
         assert_eq!(sample().check_body(b"block"), Ok(()));
         assert_eq!(sample().check_body(b"blocj"), Err(RecordFault::Body));
         assert_eq!(sample().check_body(b"bloc"), Err(RecordFault::Short));

@@ -1,17 +1,17 @@
-//! What a start finds in the segment files: how far they are intact, and why no further.
+//! Startup recovery: determines how far the segment files are intact.
 //!
-//! A record that cannot be read is one of two things. A *torn tail*: a crash interrupted the write, the block
-//! was never reported as durable, and the record is cut off. Or *damage*: the record was durable and has been
-//! changed since. Then recovery names file and offset and goes on behind it; if nothing intact follows, the channel is not
-//! opened. It is damage when
+//! An unreadable record is either a *torn tail* or *damage*. A torn tail is a write that a crash interrupted: the block
+//! was never reported as durable, and the record is truncated. Damage is a durable record that was corrupted later:
+//! recovery reports its file and offset and continues after it, or refuses to open the channel if nothing intact
+//! follows. A record counts as damage if:
 //!
 //! * the file is not the last one, since a file is synced before the next one begins;
-//! * a later record in the file knows the block as durable; or
-//! * the index does, which is told of a block only after its sync.
+//! * a later record in the file shows that the block was durable; or
+//! * the index has the block, since blocks are indexed only after their sync.
 //!
-//! What none of them knows as durable is in the last group of records written before the process ended. What is
-//! intact of that group is written once more before it counts: after a failed sync the operating system may
-//! show bytes that it will never bring to disk.
+//! Any other record belongs to the last group written before the process ended. The intact records of that group are
+//! rewritten before they count, because after a failed sync the operating system may return data that it will never
+//! write to disk.
 
 use std::io;
 use std::path::PathBuf;
@@ -25,7 +25,7 @@ use super::record::{HEAD_BYTES, Head, RECORD_BYTES_MAX, RecordFault};
 use super::{RecordLocation, file_name};
 use crate::disk::{Directory, File, read_exact_at};
 
-/// What Linux answers where a disk cannot be read.
+/// The Linux error number for a failed disk read.
 const EIO: i32 = 5;
 
 /// A record that was durable and cannot be read any more.
@@ -34,21 +34,21 @@ const EIO: i32 = 5;
 pub struct Damage {
     /// The segment file.
     pub file: PathBuf,
-    /// Where the record begins, in bytes.
+    /// Byte offset of the record.
     pub offset: u64,
     /// The block that should be there.
     pub block: BlockNumber,
     pub fault: RecordFault,
 }
 
-/// A write that a crash had torn, cut off on open.
+/// A torn write that was truncated on open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     /// The segment file.
     pub file: PathBuf,
-    /// Its length now, in bytes.
+    /// The file's length after truncation, in bytes.
     pub offset: u64,
-    /// How many bytes were cut off.
+    /// Number of bytes removed.
     pub bytes: u64,
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn read_head(file: &dyn File, offset: u64) -> Result<Head, ReadFault>
     Ok(Head::decode(&bytes)?)
 }
 
-/// Reads block `number` from a record of known length; everything that can be checked is.
+/// Reads and fully verifies block `number` from a record of known length.
 pub(crate) fn read_record(
     file: &dyn File,
     offset: u64,
@@ -113,16 +113,16 @@ pub(crate) fn read_record(
     Ok(block)
 }
 
-/// Where scanning stands: the next record and what it must hold.
+/// The position of a scan, and the block expected there.
 #[derive(Clone, Debug)]
 pub(crate) struct ScanPosition {
-    /// Which of the segment files, by its first block.
+    /// First block of the current segment file.
     pub(crate) segment: BlockNumber,
-    /// Where in it, in bytes.
+    /// Byte offset in the file.
     pub(crate) offset: u64,
     /// The block expected there.
     pub(crate) number: BlockNumber,
-    /// The header hash it must name as the one before; none for block 0.
+    /// The expected previous hash. `None` for block 0.
     pub(crate) previous: Option<Hash>,
 }
 
@@ -147,8 +147,8 @@ impl ScanPosition {
         }
     }
 
-    /// Reads the record here, checks that it links, and steps behind it. Answers where it was and what height
-    /// it knew as durable.
+    /// Reads the current record, checks its link, and advances past it. Returns its location and the durable height in
+    /// its head.
     fn step(&mut self, file: &dyn File, file_len: u64) -> Result<(RecordLocation, Height), ReadFault> {
         let head = read_head(file, self.offset)?;
         let len = head.record_bytes();
@@ -169,28 +169,28 @@ impl ScanPosition {
     }
 }
 
-/// True when `block` names the header hash `previous`; block 0 names none, whatever its bytes say.
+/// Returns true if `block` links to `previous`. Always true without `previous`, as for block 0.
 pub(crate) fn links(previous: Option<&Hash>, block: &SealedBlock) -> bool {
     previous.is_none_or(|hash| block.previous_hash() == hash)
 }
 
-/// The files as they stand after recovery; all of it is durable.
+/// The state of the files after recovery. All remaining data is durable.
 #[derive(Debug)]
 pub(crate) struct RecoveredFiles {
-    /// Behind the last good record.
+    /// The position after the last valid record.
     pub(crate) end: ScanPosition,
     /// The last file, if there is one.
     pub(crate) last: Option<Arc<dyn File>>,
-    /// What was cut off.
+    /// The torn tail that was truncated.
     pub(crate) torn: Option<TornTail>,
-    /// Where durable blocks cannot be read, the first [`DAMAGES_MAX`](super::gap::DAMAGES_MAX) places.
+    /// The first [`DAMAGES_MAX`](super::gap::DAMAGES_MAX) locations of unreadable durable blocks.
     pub(crate) damaged: Vec<Damage>,
 }
 
-/// Reads all records from `from` on, cuts off a torn tail, and makes what is left durable.
+/// Reads all records starting at `from`, truncates a torn tail, and makes the rest durable.
 ///
-/// `segments` are all files of the folder, ascending. `known_durable` is the height the index knows as durable.
-/// Each location is handed to `found` in order, once it is durable.
+/// `segments` lists all files of the folder in ascending order. `known_durable` is the durable height according to the
+/// index. Each location is passed to `found` in order, once it is durable.
 pub(crate) fn recover(
     folder: &dyn Directory,
     segments: &[BlockNumber],
@@ -221,7 +221,7 @@ pub(crate) fn recover(
 pub(super) struct RecoveryScan<'a> {
     folder: &'a dyn Directory,
     pub(super) at: ScanPosition,
-    /// The index, or a record read so far, knows every block below it as durable.
+    /// All blocks below this height are durable, according to the index or a record read so far.
     pub(super) known_durable: Height,
     pub(super) damages: Vec<Damage>,
 }
@@ -236,7 +236,7 @@ impl RecoveryScan<'_> {
         }
     }
 
-    /// Reads a file that another one follows, so that all of it was durable. What the next one has as well is passed over.
+    /// Reads a closed file, all of which was durable. Skips blocks that the next file also has.
     fn complete_file(
         &mut self,
         first: BlockNumber,
@@ -250,7 +250,7 @@ impl RecoveryScan<'_> {
         Ok(())
     }
 
-    /// Reads the file that grows.
+    /// Reads the active file.
     fn last_file(
         mut self,
         first: BlockNumber,
@@ -291,7 +291,7 @@ impl RecoveryScan<'_> {
         locations: &[RecordLocation],
     ) -> io::Result<()> {
         if self.known_durable.0 <= self.at.segment.0 {
-            // Not even the file's name need be durable.
+            // Even the file's name may not be durable yet.
             self.folder.sync_dir()?;
         }
         let known_durable =
@@ -305,7 +305,7 @@ impl RecoveryScan<'_> {
         if unsure.is_empty() { Ok(()) } else { file.sync() }
     }
 
-    /// Opens the file that begins with `first`, the block that is due unless a file before it is gone.
+    /// Opens the file that begins with `first`, which is the expected block unless an earlier file is missing.
     fn enter(
         &mut self,
         first: BlockNumber,
@@ -325,7 +325,7 @@ impl RecoveryScan<'_> {
         Ok((file, len))
     }
 
-    /// Steps over good records to block `end`, the end of the file, or the first fault.
+    /// Scans valid records up to block `end`, the end of the file, or the first fault.
     fn scan(
         &mut self,
         file: &dyn File,
@@ -346,7 +346,7 @@ impl RecoveryScan<'_> {
         Ok(None)
     }
 
-    /// Cuts the file where scanning stopped. Nothing behind is known to be durable.
+    /// Truncates the file where the scan stopped. Nothing after that offset is known to be durable.
     fn cut_torn_tail(&self, file: &dyn File, len: u64) -> Result<TornTail, RecoverError> {
         file.truncate(self.at.offset)
             .map_err(|source| self.disk(source))?;

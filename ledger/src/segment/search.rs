@@ -1,4 +1,4 @@
-//! Finds a record from one before it in the same file, also where one between them cannot be read.
+//! Finds a record by scanning from an earlier one in the same file, skipping unreadable records.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{ReadFault, read_head};
 use crate::disk::File;
 
-/// How much of a damaged file is looked through at a time.
+/// The window size for searching a corrupt file.
 const SEARCH_BYTES: usize = 1 << 20;
 
 /// Where reading stopped, and why.
@@ -35,7 +35,7 @@ pub(crate) fn find_record(
     }
 }
 
-/// The next record that is in order, if it is not behind block `number`.
+/// Returns the next intact record, unless it is after block `number`.
 fn next_intact(file: &dyn File, start: RecordStart, number: BlockNumber) -> Option<RecordStart> {
     if start.number == number {
         return None;
@@ -48,8 +48,9 @@ fn next_intact(file: &dyn File, start: RecordStart, number: BlockNumber) -> Opti
     })
 }
 
-/// Where the search for the next record begins if block `due`, at the place `at`, cannot be read. An intact head says where its
-/// record ends: clients choose what is in a block, also bytes that look like records.
+/// Returns the offset at which to search for the next record when block `due` at offset `at` is unreadable. If the head
+/// is intact, its whole record is skipped, because clients control a block's content and could embed bytes that look
+/// like records.
 pub(crate) fn behind(file: &dyn File, at: u64, due: BlockNumber) -> u64 {
     match read_head(file, at) {
         Ok(head) if head.number == due => at.saturating_add(head.record_bytes()),
@@ -57,7 +58,7 @@ pub(crate) fn behind(file: &dyn File, at: u64, due: BlockNumber) -> u64 {
     }
 }
 
-/// The next intact head of a block after `due` in a file of `len` bytes, behind the place `at` where `due` is not.
+/// Finds the next intact head of a block after `due`, which is unreadable at offset `at`, in a file of `len` bytes.
 pub(crate) fn next_head(
     file: &dyn File,
     at: u64,
@@ -81,7 +82,7 @@ pub(crate) fn next_head(
         if let Some(found) = heads.find(|(offset, head)| is_plausible(*offset, head)) {
             return Ok(Some(found));
         }
-        // The next window begins with the last bytes of this one, where a head may have begun.
+        // Overlap the windows, since a head may span their boundary.
         from += (count.max(HEAD_BYTES) - HEAD_BYTES + 1) as u64;
     }
     Ok(None)

@@ -1,4 +1,4 @@
-//! What can go wrong with a channel's chain.
+//! Errors of a channel's block store.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use crate::segment::recover::{Damage, RecoverError};
 /// Why a channel's chain could not be opened. Other channels are not affected.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The folder is not ours to use.
+    /// The folder cannot be used.
     #[error(transparent)]
     Folder(#[from] FolderFault),
     /// A block that was durable is damaged.
@@ -33,22 +33,17 @@ impl From<RecoverError> for StoreError {
 /// Why a block was not appended.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// It is not the next block. Nothing was written.
-    #[error("block {got} is not the next one, {expected}")]
-    NotNext {
-        /// The number that is due.
-        expected: BlockNumber,
-        got: BlockNumber,
-    },
+    /// The block does not have the next number. Nothing was written.
+    #[error("block {got} is out of order, expected block {expected}")]
+    NotNext { expected: BlockNumber, got: BlockNumber },
     /// Its previous hash is not the header hash of the block before it. Nothing was written.
     #[error("previous hash of block {number} is not the header hash of the block before it")]
     BrokenLink { number: BlockNumber },
-    /// It is longer than any record. Nothing was written.
-    #[error("block {number} is {bytes} bytes, at most {bytes_max} are stored")]
+    /// The block exceeds the maximum record size. Nothing was written.
+    #[error("block {number} is {bytes} bytes, which exceeds the limit of {bytes_max}")]
     TooLarge {
         number: BlockNumber,
         bytes: usize,
-        /// Longest block in bytes.
         bytes_max: usize,
     },
     #[error(transparent)]
@@ -56,32 +51,33 @@ pub enum AppendError {
 }
 
 impl AppendError {
-    /// True when the call may be repeated once the disk has room, beginning with [`BlockStore::next_number`](super::BlockStore::next_number).
+    /// Returns true if the append may be retried from [`BlockStore::next_number`](super::BlockStore::next_number) once
+    /// the disk has free space.
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::Write(WriteError::DiskFull { .. }))
     }
 }
 
-/// Why bytes did not reach the disk.
+/// An error from writing to disk.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// No room is left. The file was cut back to good records; blocks from [`BlockStore::next_number`](super::BlockStore::next_number) on
-    /// must be appended again, now or later.
+    /// The disk is full. The file was truncated to its valid records, and blocks must be appended again from
+    /// [`BlockStore::next_number`](super::BlockStore::next_number).
     #[error("disk full while writing {file}: {source}")]
     DiskFull {
         /// The segment file.
         file: PathBuf,
         source: io::Error,
     },
-    /// The disk failed in another way; what is on it is unknown until the store is opened again. Reads go on.
+    /// Another I/O error. The state on disk is unknown until the store is reopened. Reads still work.
     #[error("cannot write {file}: {source}")]
     Disk {
         /// The segment file.
         file: PathBuf,
         source: io::Error,
     },
-    /// An earlier write failed, so nothing is written any more.
-    #[error("channel takes no blocks since {reason}")]
+    /// An earlier write failed, so all further writes are rejected.
+    #[error("channel accepts no more blocks because {reason}")]
     Poisoned {
         /// The earlier error.
         reason: String,
@@ -89,7 +85,7 @@ pub enum WriteError {
 }
 
 impl WriteError {
-    /// True when writing may be tried again once the disk has room.
+    /// Returns true if the write may be retried once the disk has free space.
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::DiskFull { .. })
     }

@@ -25,26 +25,25 @@ pub use error::{AppendError, StoreError, SyncError, WriteError};
 pub use prune::PruneError;
 pub use repair::{Gap, RepairError, SegmentRepair};
 
-/// What opening a channel found.
+/// The result of recovery when a channel is opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
-    /// A write torn by a crash that was cut off.
+    /// A torn write that was truncated.
     pub torn: Option<TornTail>,
-    /// Blocks read again because the index did not know them.
+    /// Number of blocks that were reread because the index lacked them.
     pub reindexed: u64,
-    /// Places where durable blocks cannot be read, the first 64 of them. The chain
-    /// goes on behind each.
+    /// The first 64 locations of unreadable durable blocks. The chain continues after each.
     pub damaged: Vec<Damage>,
 }
 
-/// How one channel is stored.
+/// Storage limits of one channel.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoreLimits {
     pub(crate) segment_bytes_max: u64,
     pub(crate) cache_bytes_max: usize,
 }
 
-/// The one writer of a channel's chain. IO is blocking.
+/// The single writer of a channel's chain. Performs blocking I/O.
 ///
 /// A block is *appended* (written), then *synced* (durable); only then do [readers](Self::reader) see it. One
 /// sync covers all appends before it.
@@ -55,16 +54,16 @@ pub struct BlockStore {
     writer: SegmentWriter,
     /// Header hash of the newest durable block.
     durable_tip: Option<Hash>,
-    /// Written, not yet shown to readers.
+    /// Blocks that are written but not yet visible to readers.
     unsynced: Vec<(SealedBlock, RecordLocation)>,
     poisoned: Option<String>,
     recovery: Recovery,
-    /// Tells the factory that the writer exists.
+    /// Lets the factory detect whether the writer still exists.
     alive: Arc<()>,
 }
 
 impl BlockStore {
-    /// Opens the chain in `folder`, which may be empty, and repairs what a crash has left.
+    /// Opens the chain in `folder`, which may be empty, and performs crash recovery.
     pub(crate) fn open(
         channel: &ChannelId,
         folder: Arc<dyn Directory>,
@@ -136,14 +135,14 @@ impl BlockStore {
         }
     }
 
-    /// Writes `block` behind the last one. Not yet durable and not yet visible: see [`sync`](Self::sync).
+    /// Appends `block`. It is neither durable nor visible until [`sync`](Self::sync).
     ///
     /// On disk: one record as described in `segment/record.rs`. The block's bytes are not copied.
     ///
     /// # Errors
     /// - [`AppendError::NotNext`], [`AppendError::BrokenLink`], [`AppendError::TooLarge`]: nothing was written.
-    /// - [`WriteError::DiskFull`]: go on with [`next_number`](Self::next_number) when there is room.
-    /// - [`WriteError::Disk`]: the outcome is unknown; this store takes no more blocks until opened again.
+    /// - [`WriteError::DiskFull`]: retry from [`next_number`](Self::next_number) once there is free space.
+    /// - [`WriteError::Disk`]: the outcome is unknown, and the store accepts no more blocks until it is reopened.
     pub fn append(&mut self, block: &SealedBlock) -> Result<(), AppendError> {
         self.check_poison()?;
         let number = block.number();
@@ -170,12 +169,12 @@ impl BlockStore {
         Ok(())
     }
 
-    /// Makes all appended blocks durable, then shows them to readers; answers the new height.
+    /// Makes all appended blocks durable and then visible to readers. Returns the new height.
     ///
     /// # Errors
-    /// - [`WriteError::DiskFull`]: what was appended since the last sync is cut off again; append it anew from
-    ///   [`next_number`](Self::next_number) on.
-    /// - [`WriteError::Disk`]: the outcome is unknown; this store takes no more blocks until opened again.
+    /// - [`WriteError::DiskFull`]: the blocks appended since the last sync are truncated. Append them again from
+    ///   [`next_number`](Self::next_number).
+    /// - [`WriteError::Disk`]: the outcome is unknown, and the store accepts no more blocks until it is reopened.
     pub fn sync(&mut self) -> Result<Height, SyncError> {
         self.check_poison()?;
         let result = self.writer.sync();
@@ -204,7 +203,7 @@ impl BlockStore {
     /// Keeps a second copy of `block`, which readers get if the first one is damaged. There is one such block at a time.
     ///
     /// # Errors
-    /// The disk fails, or is full. Nothing needs the copy as long as the block itself can be read.
+    /// Fails on an I/O error or a full disk. The copy is not needed as long as the block itself is readable.
     pub fn keep_copy(&self, block: &SealedBlock) -> io::Result<()> {
         spare::write(&*self.folder, block)
     }
@@ -218,7 +217,7 @@ impl BlockStore {
         &self.recovery
     }
 
-    /// What readers share with the writer, and a handle that lives as long as the writer.
+    /// Returns the state shared with readers, and a handle that is alive as long as the writer is.
     pub(crate) fn handles(&self) -> (Weak<Shared>, Weak<()>) {
         (Arc::downgrade(&self.shared), Arc::downgrade(&self.alive))
     }
@@ -229,7 +228,7 @@ impl BlockStore {
         unsynced.or(self.durable_tip.as_ref())
     }
 
-    /// Shows readers every block that the writer knows as durable.
+    /// Publishes all durable blocks to readers.
     fn show_durable(&mut self) {
         let durable = self.writer.durable();
         let count = self
@@ -268,7 +267,7 @@ impl BlockStore {
         })
     }
 
-    /// Brings the store in line with the files after a failed write.
+    /// Reconciles the store with its files after a failed write.
     fn write_error(&mut self, fault: WriteFault) -> WriteError {
         let WriteFault {
             file,
@@ -286,8 +285,8 @@ impl BlockStore {
     }
 }
 
-/// Finishes an interrupted pruning. A pruned chain always has a segment file: without one it has lost its newest blocks, and must
-/// not go on from an old one.
+/// Finishes an interrupted pruning. A pruned chain always has a segment file. Without one it has lost its newest
+/// blocks, and must not resume from an old block.
 fn check_pruned(folder: &dyn Directory, listing: &Listing) -> Result<(), StoreError> {
     if listing.first > BlockNumber::GENESIS && listing.segments.is_empty() {
         return Err(StoreError::Damaged(Damage {
@@ -303,8 +302,7 @@ fn check_pruned(folder: &dyn Directory, listing: &Listing) -> Result<(), StoreEr
     })
 }
 
-/// What readers need of a chain that is damaged from block `damaged` on: those before it, which recovery has seen or
-/// the index knew as durable.
+/// Builds the reader state for the blocks before `damaged`, which recovery has read or the index lists as durable.
 pub(crate) fn read_before(
     channel: &ChannelId,
     folder: Arc<dyn Directory>,
@@ -320,11 +318,11 @@ pub(crate) fn read_before(
     Ok(Arc::new(shared))
 }
 
-/// How many locations recovery gathers before it passes them on.
+/// Number of locations that recovery passes to the locator per batch.
 const REINDEX_BATCH: usize = 256;
 
 impl Drop for BlockStore {
-    /// So that the next start reads nothing again. The factory flushes once for all channels.
+    /// Updates the index so that the next start rereads nothing. The factory flushes it once for all channels.
     fn drop(&mut self) {
         self.shared.locator.flush_to_index();
     }

@@ -1,7 +1,7 @@
 //! Deletes the oldest segment files of a chain.
 //!
-//! The order is: the blocks that stay are copied and synced; the mark is made and synced; the files are deleted. So a crash leaves
-//! the chain as it was, or pruned with files that the next start deletes.
+//! The kept blocks are copied and synced, then the marker is created and synced, and then the files are deleted. A
+//! crash therefore leaves the chain either unchanged, or pruned with leftover files that the next start deletes.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,12 +19,12 @@ use crate::segment::file_name;
 pub enum PruneError {
     #[error("no segment file with blocks begins with block {0}")]
     NoSegment(BlockNumber),
-    /// A block that has to stay, or that says which ones have to.
+    /// A block that must be kept, or that identifies the blocks to keep, cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    #[error("block {0} does not say which config it was made under")]
+    #[error("block {0} has no readable last config index")]
     NoLastConfig(BlockNumber),
-    #[error("cannot write the blocks that stay: {0}")]
+    #[error("cannot write the blocks to keep: {0}")]
     Disk(#[from] io::Error),
 }
 
@@ -58,7 +58,7 @@ impl BlockStore {
         Ok(())
     }
 
-    /// Writes a [kept](crate::BlockReader::kept) block anew, durably. It must have been verified.
+    /// Durably rewrites a [kept](crate::BlockReader::kept) block, which must have been verified.
     pub fn replace_kept(&mut self, block: &SealedBlock) -> io::Result<()> {
         kept::write(&*self.folder, block)?;
         self.folder.sync_dir()
@@ -66,7 +66,8 @@ impl BlockStore {
 }
 
 impl BlockReader {
-    /// The blocks that [`BlockStore::prune`] would keep of those before `end`, from the one before the first on.
+    /// Returns the blocks before `end` that [`BlockStore::prune`] would keep, starting with the predecessor of the
+    /// first block.
     pub fn to_keep(&self, end: BlockNumber) -> Result<BTreeSet<BlockNumber>, PruneError> {
         kept::to_keep(self.first(), end, |number| self.last_config(number))
     }

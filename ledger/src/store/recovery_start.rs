@@ -1,4 +1,4 @@
-//! Where recovery begins, by what the index says.
+//! Uses the index to determine where recovery starts.
 
 use protos::{BlockNumber, ChannelId, Height};
 
@@ -9,7 +9,7 @@ use crate::segment::recover::{ScanPosition, read_record};
 use crate::segment::{Listing, RecordLocation, file_name};
 
 pub(super) struct RecoveryStart {
-    /// Where reading has to begin.
+    /// The position at which the scan starts.
     pub(super) from: ScanPosition,
     /// Height below which every block was durable once.
     pub(super) known_durable: Height,
@@ -41,13 +41,14 @@ impl RecoveryStart {
         if let Some(from) = position_from_index(channel, folder, index, listing, known_durable) {
             return Self { from, known_durable };
         }
-        // What is wrong in it is written over as the files are read. Until then it says which blocks were durable.
+        // Wrong index entries are overwritten as the files are read. Until then, the index still shows which blocks
+        // were durable.
         beginning(known_durable)
     }
 }
 
-/// Where to go on reading, if the index fits the files: its last block is there, and so is the end of each
-/// file before.
+/// Returns the position at which to resume the scan, if the index matches the files: its last block and the end of each
+/// earlier file must be present.
 fn position_from_index(
     channel: &ChannelId,
     folder: &dyn Directory,

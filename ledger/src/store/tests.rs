@@ -74,7 +74,7 @@ fn a_block_is_seen_only_after_its_sync() {
 }
 
 #[test]
-fn the_newest_blocks_are_had_without_the_disk() {
+fn newest_blocks_are_served_from_memory() {
     let mut store = open(&SimDisk::new(1));
     let reader = store.reader();
     let blocks = chain(20);
@@ -87,7 +87,7 @@ fn the_newest_blocks_are_had_without_the_disk() {
 }
 
 #[test]
-fn watchers_hear_each_new_height_once() {
+fn watchers_receive_each_new_height_once() {
     let mut store = open(&SimDisk::new(1));
     let heard = Arc::new(AtomicU64::new(0));
     let sum = Arc::clone(&heard);
@@ -101,7 +101,7 @@ fn watchers_hear_each_new_height_once() {
 }
 
 #[test]
-fn only_the_next_linked_block_is_taken() {
+fn only_the_next_linked_block_is_accepted() {
     let mut store = open(&SimDisk::new(1));
     let blocks = chain(3);
     store.append(&blocks[0]).unwrap();
@@ -127,7 +127,7 @@ fn only_the_next_linked_block_is_taken() {
 }
 
 #[test]
-fn a_reopened_store_goes_on_where_it_was_with_and_without_its_index() {
+fn reopened_store_resumes_with_or_without_index() {
     let disk = SimDisk::new(1);
     let blocks = chain(40);
     let kept = Arc::new(MemoryIndex::default());
@@ -176,7 +176,7 @@ fn a_failed_write_poisons_writing_but_not_reading() {
 }
 
 #[test]
-fn a_full_disk_is_left_clean_and_appending_goes_on_when_there_is_room() {
+fn appending_resumes_after_full_disk_is_freed() {
     for capacity in 0..2000 {
         let disk = SimDisk::new(capacity);
         let blocks = chain(14);
@@ -209,7 +209,7 @@ fn location_of(store: &BlockStore, number: u64) -> (PathBuf, u64) {
 }
 
 #[test]
-fn damage_below_the_tail_is_reported_with_its_place() {
+fn damage_before_tail_is_reported_with_location() {
     for number in 0..19 {
         let disk = SimDisk::new(1);
         let mut store = open(&disk);
@@ -243,7 +243,7 @@ fn damage_below_the_tail_is_reported_with_its_place() {
 }
 
 #[test]
-fn damage_of_the_last_block_is_noticed_that_the_index_knows_as_durable() {
+fn damaged_last_block_is_detected_through_index() {
     let disk = SimDisk::new(1);
     let index = Arc::new(MemoryIndex::default());
     let mut store = try_open(&disk, &index).unwrap();
@@ -260,7 +260,7 @@ fn damage_of_the_last_block_is_noticed_that_the_index_knows_as_durable() {
 }
 
 #[test]
-fn durable_blocks_that_are_cut_off_are_damage_at_every_start() {
+fn truncated_durable_blocks_are_reported_on_every_open() {
     let disk = SimDisk::new(1);
     let index = Arc::new(MemoryIndex::default());
     let mut store = try_open(&disk, &index).unwrap();
@@ -280,7 +280,7 @@ fn durable_blocks_that_are_cut_off_are_damage_at_every_start() {
 }
 
 #[test]
-fn the_blocks_before_a_damage_can_be_read_with_and_without_the_index() {
+fn blocks_before_damage_are_readable_regardless_of_index() {
     for knows in [true, false] {
         for damaged in [0, 4, 19] {
             let disk = SimDisk::new(1);
@@ -305,7 +305,7 @@ fn the_blocks_before_a_damage_can_be_read_with_and_without_the_index() {
 }
 
 #[test]
-fn a_torn_tail_is_cut_off_and_the_next_start_finds_nothing_to_do() {
+fn torn_tail_is_truncated_once_on_open() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk);
     append_all(&mut store, &chain(3));
@@ -349,7 +349,7 @@ fn reads_do_not_need_the_index() {
 }
 
 #[test]
-fn a_damaged_record_costs_readers_one_block_wherever_it_is() {
+fn damaged_record_affects_only_its_own_block() {
     let limits = StoreLimits {
         segment_bytes_max: 1 << 20,
         ..LIMITS
@@ -380,7 +380,7 @@ fn a_damaged_record_costs_readers_one_block_wherever_it_is() {
     }
 }
 
-/// Blocks 0 to 4 in one file. Block 2 holds what looks like the record of a block 3, as a client may send it.
+/// Blocks 0 to 4 in one file. Block 2 contains a forged record of block 3, as a client could submit it.
 fn chain_with_forged_record() -> (Vec<SealedBlock>, StoreLimits) {
     let forged = block(3, &[1; 32]);
     let head = Head::of(forged.number(), Height(3), forged.bytes()).unwrap();
@@ -405,7 +405,7 @@ fn chain_with_forged_record() -> (Vec<SealedBlock>, StoreLimits) {
 }
 
 #[test]
-fn what_a_client_sent_is_not_taken_for_the_record_behind_a_damaged_one() {
+fn forged_record_inside_damaged_block_is_ignored() {
     let (blocks, limits) = chain_with_forged_record();
     let disk = SimDisk::new(1);
     let folder = disk.root().folder("one").unwrap();
@@ -437,7 +437,7 @@ fn what_a_client_sent_is_not_taken_for_the_record_behind_a_damaged_one() {
 }
 
 #[test]
-fn what_a_client_sent_is_no_block_behind_a_torn_one() {
+fn forged_record_inside_torn_block_is_ignored() {
     let (blocks, limits) = chain_with_forged_record();
     let disk = SimDisk::new(1);
     let folder = disk.root().folder("one").unwrap();

@@ -5,8 +5,9 @@
 //! other orderers ── missing blocks ─┴─> repair.tmp ── synced, then renamed ──> blocks-<n>.v1
 //! ```
 //!
-//! A block of another orderer has other signatures, and so another length. That is why its whole segment file is written
-//! anew. A crash leaves the old file or the new one; `repair.tmp` is no segment, and the next repair replaces it.
+//! Another orderer's copy of a block has different signatures and therefore a different length, so the whole segment
+//! file is rewritten. A crash leaves either the old file or the new one. `repair.tmp` is not a segment, and the next
+//! repair replaces it.
 
 use std::io;
 use std::sync::Arc;
@@ -20,43 +21,39 @@ use crate::segment::recover::{read_head, read_record};
 use crate::segment::search::next_head;
 use crate::segment::{RecordLocation, file_name};
 
-/// The segment file that is being written anew.
+/// The temporary name of the segment file being rewritten.
 const UNFINISHED: &str = "repair.tmp";
 
-/// Why blocks were not replaced. The chain is as it was.
+/// An error from a repair. The chain is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// There is no such block yet, or it is pruned.
     #[error("block {0} is in no segment file")]
     NoSuchBlock(BlockNumber),
-    /// It is not the one that is missing next.
-    #[error("block {got} is not the next one, {expected}")]
-    NotNext {
-        /// The number that is due.
-        expected: BlockNumber,
-        got: BlockNumber,
-    },
-    /// It is longer than any record.
+    /// The block is not the next missing one.
+    #[error("block {got} is out of order, expected block {expected}")]
+    NotNext { expected: BlockNumber, got: BlockNumber },
+    /// The block exceeds the maximum record size.
     #[error("block {0} is too long to be stored")]
     TooLarge(BlockNumber),
     /// The blocks that are being written cannot be made durable.
     #[error(transparent)]
     Write(#[from] WriteError),
     /// The disk fails, or is full.
-    #[error("cannot write the segment file anew: {0}")]
+    #[error("cannot rewrite the segment file: {0}")]
     Disk(#[from] io::Error),
 }
 
-/// Blocks in a row that cannot be read.
+/// A range of unreadable blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The first of them.
+    /// The first unreadable block.
     pub first: BlockNumber,
-    /// The first one behind them that can be read again, or the end of the segment file.
+    /// The next readable block, or the end of the segment file.
     pub end: BlockNumber,
 }
 
-/// A segment file that is being written anew. Begun and finished by the [`BlockStore`]; in between the channel goes on.
+/// A rewrite of a segment file. The [`BlockStore`] starts and finishes it, and the channel keeps running in between.
 #[derive(Debug)]
 pub struct SegmentRepair {
     folder: Arc<dyn Directory>,
@@ -65,7 +62,7 @@ pub struct SegmentRepair {
     end: BlockNumber,
     /// The old file with its length; none if it is gone.
     old: Option<(Arc<dyn File>, u64)>,
-    /// Where reading goes on in it, in bytes.
+    /// The read offset in the old file.
     offset: u64,
     new: Arc<dyn File>,
     /// Where the blocks are in the new file.
@@ -73,8 +70,8 @@ pub struct SegmentRepair {
 }
 
 impl BlockStore {
-    /// Begins to write the segment file anew that holds block `number`. The file that grows ends there, and the next block
-    /// begins another one.
+    /// Starts rewriting the segment file that contains block `number`. If that is the active file, it is closed and the
+    /// next block starts a new one.
     pub fn begin_repair(&mut self, number: BlockNumber) -> Result<SegmentRepair, RepairError> {
         self.sync()?;
         if number.0 >= self.height().0 || number < self.shared.locator.first() {
@@ -88,10 +85,10 @@ impl BlockStore {
         Ok(SegmentRepair::begin(Arc::clone(&self.folder), segment, end)?)
     }
 
-    /// Puts a complete repair in the place of the old file, durably. Readers use it from now on.
+    /// Durably replaces the old file with a complete repair, which readers use from then on.
     ///
     /// # Errors
-    /// Blocks are missing in it, or the disk fails.
+    /// Fails if the repair is incomplete, or on an I/O error.
     pub fn finish_repair(&mut self, mut repair: SegmentRepair) -> Result<(), RepairError> {
         if repair.segment < self.shared.locator.first() {
             // It was pruned meanwhile.
@@ -104,7 +101,7 @@ impl BlockStore {
 }
 
 impl SegmentRepair {
-    /// Begins with the file of the blocks from `segment` on, all before `end`. Nothing is written to that file any more.
+    /// Starts with the file that contains blocks `segment..end`, which must no longer be written to.
     fn begin(folder: Arc<dyn Directory>, segment: BlockNumber, end: BlockNumber) -> io::Result<Self> {
         let old = match folder.open(&file_name(segment)) {
             Ok(file) => Some((file.len()?, file)),
@@ -129,7 +126,7 @@ impl SegmentRepair {
         BlockNumber(self.segment.0.saturating_add(self.locations.len() as u64))
     }
 
-    /// Copies blocks up to the next that cannot be read. None at the end of the file, which is then complete.
+    /// Copies blocks up to the next gap, and returns it. Returns `None` when the new file is complete.
     ///
     /// # Errors
     /// The new file cannot be written.
@@ -143,7 +140,7 @@ impl SegmentRepair {
             self.offset += head.record_bytes();
             self.write(&head, block.bytes())?;
         }
-        // Now, since the channel waits while the repair is finished.
+        // Sync now, because the channel is blocked while the repair is finished.
         self.new.sync()?;
         Ok(None)
     }
@@ -151,7 +148,7 @@ impl SegmentRepair {
     /// Writes the next block of a gap. It must have been verified.
     ///
     /// # Errors
-    /// It is not the next one, or the new file cannot be written.
+    /// Fails if the block is out of order, or the new file cannot be written.
     pub fn fill(&mut self, block: &SealedBlock) -> Result<(), RepairError> {
         let (expected, got) = (self.next_number(), block.number());
         if got != expected {
@@ -164,7 +161,7 @@ impl SegmentRepair {
 
     fn replace_old(&mut self) -> io::Result<()> {
         if self.next_number() != self.end {
-            return Err(io::Error::other("blocks are missing in it"));
+            return Err(io::Error::other("the repaired file is incomplete"));
         }
         self.new.sync()?;
         self.folder.rename(UNFINISHED, &file_name(self.segment))?;
@@ -190,7 +187,8 @@ impl SegmentRepair {
         Some((head, block))
     }
 
-    /// Moves on to the next intact record behind the place where block `due` is not; answers its number, or the end.
+    /// Advances to the next intact record after the unreadable block `due`. Returns its number, or the end of the
+    /// segment.
     fn skip_damage(&mut self, mut due: BlockNumber) -> BlockNumber {
         while let Some((offset, number)) = self.following(due) {
             self.offset = offset;
@@ -205,7 +203,8 @@ impl SegmentRepair {
         self.end
     }
 
-    /// The next record with an intact head. Where the disk cannot be read, none: the rest of the file is replaced.
+    /// Finds the next record with an intact head. Returns `None` on a read error, so that the rest of the file is
+    /// replaced.
     fn following(&self, due: BlockNumber) -> Option<(u64, BlockNumber)> {
         let (file, len) = self.old.as_ref()?;
         let (offset, head) = next_head(&**file, self.offset, *len, due).ok()??;
@@ -214,7 +213,7 @@ impl SegmentRepair {
 }
 
 impl Drop for SegmentRepair {
-    /// After a crash it is left, and the next repair replaces it.
+    /// Removes the temporary file. After a crash it remains until the next repair replaces it.
     fn drop(&mut self) {
         let _ = self.folder.remove_file(UNFINISHED);
     }

@@ -36,7 +36,7 @@ fn of_another(block: &SealedBlock) -> SealedBlock {
     copy
 }
 
-/// Repairs the file of block `number`; the gaps that were found.
+/// Repairs the file of block `number`, and returns the gaps that were found.
 fn repair(
     store: &mut BlockStore,
     number: u64,
@@ -157,7 +157,7 @@ fn several_damaged_blocks_a_cut_file_and_a_missing_one_are_replaced() {
 }
 
 #[test]
-fn a_folder_in_the_place_of_a_file_counts_as_its_loss() {
+fn folder_at_segment_path_counts_as_missing_file() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
@@ -173,7 +173,7 @@ fn a_folder_in_the_place_of_a_file_counts_as_its_loss() {
 }
 
 #[test]
-fn the_file_of_another_member_that_holds_more_blocks_is_as_good() {
+fn longer_segment_file_from_another_member_is_accepted() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
@@ -195,7 +195,7 @@ fn the_file_of_another_member_that_holds_more_blocks_is_as_good() {
 }
 
 #[test]
-fn a_missing_first_file_is_made_again() {
+fn missing_first_file_is_recreated() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
@@ -207,7 +207,7 @@ fn a_missing_first_file_is_made_again() {
 }
 
 #[test]
-fn the_channel_goes_on_while_a_block_of_its_newest_file_is_replaced() {
+fn appends_continue_during_repair_of_active_file() {
     let blocks = chain(12);
     let (disk, index) = (SimDisk::new(1), Arc::default());
     let mut store = filled(&disk, &index, &blocks[..6]);
@@ -235,7 +235,7 @@ fn the_channel_goes_on_while_a_block_of_its_newest_file_is_replaced() {
 }
 
 #[test]
-fn a_damaged_block_with_a_second_copy_is_read_from_that_and_still_told_of() {
+fn damaged_block_is_read_from_spare_and_reported() {
     let blocks = chain(12);
     let (disk, index) = (SimDisk::new(1), Arc::default());
     let store = filled(&disk, &index, &blocks);
@@ -258,7 +258,7 @@ fn a_damaged_block_with_a_second_copy_is_read_from_that_and_still_told_of() {
 }
 
 #[test]
-fn a_complete_file_is_durable_before_the_channel_waits_for_it() {
+fn repaired_file_is_synced_before_finishing() {
     for seed in 0..20 {
         let (disk, index) = (SimDisk::new(seed), Arc::default());
         let mut store = filled(&disk, &index, &chain(5));
@@ -294,7 +294,7 @@ fn a_repair_that_lacks_blocks_replaces_nothing() {
 }
 
 #[test]
-fn a_crash_at_any_step_leaves_the_damage_or_the_repair_and_nothing_else_is_lost() {
+fn crash_during_repair_loses_no_other_block() {
     let (mut repaired, mut damaged) = (0, 0);
     let blocks = chain(20);
     for seed in 0..400 {
