@@ -385,6 +385,9 @@ mod tests {
         let (blocks, others) = inspect(&disk);
         assert_eq!(blocks, (0..10).collect::<Vec<_>>());
         assert_eq!(others.len(), 1);
-        assert!(others[0].contains("holds block 3 in its place"), "{others:?}");
+        assert!(
+            others[0].contains("the record contains block 3 instead"),
+            "{others:?}"
+        );
     }
 }

@@ -58,7 +58,7 @@ impl SledIndex {
             .flush_every_ms(None);
         let database = guarded(|| open_when_free(&config))?;
         if existed && !database.was_recovered() {
-            return Err(IndexError::Corrupt("nothing in it can be read"));
+            return Err(IndexError::Corrupt("the existing database is unreadable"));
         }
         Ok(Self {
             database,
