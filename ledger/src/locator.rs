@@ -20,7 +20,7 @@ const INDEX_BATCH_RECORDS: usize = 1024;
 /// Bytes of blocks per index update, which roughly bounds the data to reread after a crash.
 const INDEX_BATCH_BYTES: u64 = 32 << 20;
 /// Positions after recently read blocks that are kept, one for each reader. Further readers use the index.
-const READ_LATELY_MAX: usize = 64;
+const RECENT_READS_MAX: usize = 64;
 
 /// Finds the records of one channel's durable blocks.
 pub(crate) struct RecordLocator {
@@ -30,7 +30,7 @@ pub(crate) struct RecordLocator {
     first: AtomicU64,
     newest: RwLock<RecentLocations>,
     /// The positions after recently read blocks, with the most recent at the back.
-    read_lately: Mutex<VecDeque<RecordStart>>,
+    recent_reads: Mutex<VecDeque<RecordStart>>,
 }
 
 struct RecentLocations {
@@ -56,7 +56,7 @@ impl RecordLocator {
             index,
             first: AtomicU64::new(0),
             newest: RwLock::new(newest),
-            read_lately: Mutex::default(),
+            recent_reads: Mutex::default(),
         }
     }
 
@@ -123,7 +123,7 @@ impl RecordLocator {
         let beginning = RecordStart::beginning(self.segment_of(number));
         let is_on_the_way =
             |start: &RecordStart| start.segment == beginning.segment && start.number <= number;
-        let read = last(self.read_lately().iter().copied().filter(is_on_the_way));
+        let read = last(self.recent_reads().iter().copied().filter(is_on_the_way));
         if let Some(start) = read.filter(|start| start.number == number) {
             return start;
         }
@@ -135,15 +135,15 @@ impl RecordLocator {
 
     /// Notes where the record after a read block begins, for a read of the next block.
     pub(crate) fn remember_read(&self, next: RecordStart) {
-        let mut starts = self.read_lately();
-        if starts.len() == READ_LATELY_MAX {
+        let mut starts = self.recent_reads();
+        if starts.len() == RECENT_READS_MAX {
             starts.pop_front();
         }
         starts.push_back(next);
     }
 
-    fn read_lately(&self) -> MutexGuard<'_, VecDeque<RecordStart>> {
-        self.read_lately.lock().unwrap_or_else(PoisonError::into_inner)
+    fn recent_reads(&self) -> MutexGuard<'_, VecDeque<RecordStart>> {
+        self.recent_reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// First block of the segment file that holds block `number`.
@@ -178,7 +178,7 @@ impl RecordLocator {
             *known = *location;
         }
         drop(newest);
-        self.read_lately().clear();
+        self.recent_reads().clear();
         if !indexed.is_empty() {
             // If it fails, blocks are found from the beginning of their file.
             let _ = self.index.insert(&self.channel, first, indexed);

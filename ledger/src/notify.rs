@@ -53,9 +53,9 @@ impl<T: Clone> Watchers<T> {
         self.0.write().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    pub(crate) fn tell(&self, news: &T) {
+    pub(crate) fn notify(&self, event: &T) {
         let watchers = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        watchers.iter().for_each(|watcher| watcher(news.clone()));
+        watchers.iter().for_each(|watcher| watcher(event.clone()));
     }
 }
 

@@ -97,7 +97,7 @@ impl Shared {
     /// Publishes a new height to readers. All blocks below it must be durable and known to `locator`.
     pub(crate) fn publish(&self, height: Height) {
         self.height.store(height.0, Ordering::Release);
-        self.watchers.tell(&height);
+        self.watchers.notify(&height);
     }
 
     /// Makes all further reads fail with [`ReadError::Removed`], and drops the watchers.
@@ -167,7 +167,7 @@ impl Shared {
         read.inspect_err(|error| {
             if let Some(number) = error.block() {
                 let reason = error.to_string();
-                self.damage_watchers.tell(&UnreadableBlock { number, reason });
+                self.damage_watchers.notify(&UnreadableBlock { number, reason });
             }
         })
     }

@@ -69,7 +69,7 @@ impl From<SealError> for RecordProblem {
 pub struct ReferenceBlocks {
     folder: Arc<dyn Directory>,
     /// Names of the remaining files, in reverse order.
-    to_come: Vec<String>,
+    remaining_files: Vec<String>,
     current: Option<CurrentFile>,
     next: BlockNumber,
     previous: Option<Hash>,
@@ -91,15 +91,15 @@ impl ReferenceBlocks {
             file: folder.path(),
             source,
         })?;
-        let mut to_come: Vec<_> = entries
+        let mut remaining_files: Vec<_> = entries
             .into_iter()
             .map(|entry| entry.name)
             .filter(|name| name.starts_with(FOREIGN_PREFIX))
             .collect();
-        to_come.reverse();
+        remaining_files.reverse();
         Ok(Self {
             folder,
-            to_come,
+            remaining_files,
             current: None,
             next: BlockNumber::GENESIS,
             previous: None,
@@ -110,7 +110,7 @@ impl ReferenceBlocks {
     /// Bytes in all files.
     pub fn bytes(&self) -> io::Result<u64> {
         let len = |name: &String| self.folder.open(name)?.len();
-        self.to_come.iter().map(len).sum()
+        self.remaining_files.iter().map(len).sum()
     }
 
     /// The size of the torn record at the end of the last file. Valid after iteration has ended.
@@ -128,7 +128,7 @@ impl ReferenceBlocks {
         let at = current.offset;
         let record = match current.record() {
             Ok(Some(record)) => record,
-            Ok(None) if self.to_come.is_empty() => {
+            Ok(None) if self.remaining_files.is_empty() => {
                 self.torn_bytes = current.len - at;
                 return Ok(None);
             }
@@ -144,7 +144,7 @@ impl ReferenceBlocks {
     /// Advances to the next file if the current one is exhausted. Returns false after the last file.
     fn enter_file_with_records(&mut self) -> Result<bool, ReferenceError> {
         while self.current.as_ref().is_none_or(|c| c.offset >= c.len) {
-            let Some(name) = self.to_come.pop() else {
+            let Some(name) = self.remaining_files.pop() else {
                 return Ok(false);
             };
             let opened = self.folder.open(&name).and_then(|file| Ok((file.len()?, file)));
@@ -205,7 +205,7 @@ impl Iterator for ReferenceBlocks {
     fn next(&mut self) -> Option<Self::Item> {
         let block = self.next_block();
         if block.is_err() {
-            self.to_come.clear();
+            self.remaining_files.clear();
             self.current = None;
         }
         block.transpose()

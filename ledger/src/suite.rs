@@ -31,7 +31,10 @@ pub const TESTS: [DiskTest; 11] = [
         "a name can be created once and is then listed",
         a_name_is_taken_once,
     ),
-    ("a rename replaces an existing file", a_rename_takes_the_place),
+    (
+        "a rename replaces an existing file",
+        rename_replaces_existing_file,
+    ),
     (
         "a removed file is read through open handles",
         a_removed_file_stays_readable,
@@ -41,7 +44,7 @@ pub const TESTS: [DiskTest; 11] = [
     ("a chain is read back after a restart", a_chain_survives_a_restart),
     (
         "a removed channel can be recreated",
-        a_removed_channel_begins_anew,
+        removed_channel_can_be_recreated,
     ),
     ("channels are independent", channels_do_not_notice_each_other),
 ];
@@ -120,7 +123,7 @@ fn a_name_is_taken_once(disk: &Arc<dyn Directory>) {
     assert_eq!(names, expected);
 }
 
-fn a_rename_takes_the_place(disk: &Arc<dyn Directory>) {
+fn rename_replaces_existing_file(disk: &Arc<dyn Directory>) {
     disk.create("old")
         .expect("create")
         .write_at(0, &[b"1"])
@@ -219,7 +222,7 @@ fn a_chain_survives_a_restart(disk: &Arc<dyn Directory>) {
     assert!(files.len() > 5, "the segment files did not roll");
 }
 
-fn a_removed_channel_begins_anew(disk: &Arc<dyn Directory>) {
+fn removed_channel_can_be_recreated(disk: &Arc<dyn Directory>) {
     let factory = factory(disk);
     let name = channel("one");
     let mut store = factory.open_channel(&name).expect("open");

@@ -135,7 +135,7 @@ impl World {
     }
 
     /// Injects a fault for one run of the process.
-    fn prepare_trouble(&mut self) {
+    fn inject_fault(&mut self) {
         match self.chance.below(6) {
             0 => self.disk.inject(Fault::Write),
             1 => self.disk.inject(Fault::Sync),
@@ -145,9 +145,9 @@ impl World {
     }
 
     /// One run of the process, which ends with a power loss, a kill or a clean exit.
-    fn live(&mut self) {
+    fn run_once(&mut self) {
         let (factory, mut store) = self.open();
-        self.prepare_trouble();
+        self.inject_fault();
         for _ in 0..self.chance.below(STEPS) {
             self.step(&mut store);
         }
@@ -173,7 +173,7 @@ fn published_blocks_survive_crashes_as_one_chain() {
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
         for _ in 0..4 {
-            world.live();
+            world.run_once();
         }
         world.open();
         longest = longest.max(world.seen);
@@ -320,7 +320,7 @@ fn arbitrary_segment_content_yields_chain_or_error() {
         store.sync().unwrap();
         drop((store, factory));
         for _ in 0..=world.chance.below(3) {
-            spoil(&mut world);
+            corrupt_segment(&mut world);
         }
         if seed % 2 == 0 {
             world.index = Arc::default();
@@ -341,7 +341,7 @@ fn arbitrary_segment_content_yields_chain_or_error() {
 }
 
 /// Overwrites, cuts, lengthens or removes a segment file.
-fn spoil(world: &mut World) {
+fn corrupt_segment(world: &mut World) {
     let folder = world.disk.root().folder("chains").unwrap().folder("one").unwrap();
     let files = folder.list().unwrap();
     if files.is_empty() {

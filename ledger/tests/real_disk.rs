@@ -83,7 +83,7 @@ fn missing_or_corrupt_index_is_rebuilt() {
     let index = folder.path().join(INDEX);
     let database = index.join("db");
     let len = fs::metadata(&database).unwrap().len();
-    let spoil: [&dyn Fn(); 3] = [
+    let corrupt: [&dyn Fn(); 3] = [
         &|| fs::remove_dir_all(&index).unwrap(),
         &|| fs::write(&database, vec![0xa5; usize::try_from(len).unwrap()]).unwrap(),
         &|| {
@@ -91,8 +91,8 @@ fn missing_or_corrupt_index_is_rebuilt() {
             file.set_len(len / 3).unwrap();
         },
     ];
-    for (round, spoil) in spoil.iter().enumerate() {
-        spoil();
+    for (round, corrupt) in corrupt.iter().enumerate() {
+        corrupt();
         let factory = open(folder.path());
         let state = factory.index_state();
         assert!(
@@ -139,7 +139,7 @@ fn created_files_are_private_to_owner() {
 }
 
 /// Every path below `root` with its content.
-fn picture(root: &Path) -> Vec<(String, Vec<u8>)> {
+fn snapshot(root: &Path) -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
     let mut to_visit = vec![root.to_owned()];
     while let Some(path) = to_visit.pop() {
@@ -167,7 +167,7 @@ fn fabric_channel_folder_is_rejected_unchanged() {
         if marked {
             fs::write(folder.path().join("pendingops/remove/theirs.remove"), b"").unwrap();
         }
-        let before = picture(&foreign);
+        let before = snapshot(&foreign);
         let factory = open(folder.path());
         assert_eq!(factory.channels(), [channel("theirs")]);
         let text = factory.open_channel(&channel("theirs")).unwrap_err().to_string();
@@ -184,7 +184,7 @@ fn fabric_channel_folder_is_rejected_unchanged() {
         ));
         grow(&mut factory.open_channel(&channel("ours")).unwrap(), 3);
         factory.remove(&channel("ours")).unwrap();
-        assert_eq!(picture(&foreign), before);
+        assert_eq!(snapshot(&foreign), before);
     }
 }
 
@@ -214,10 +214,10 @@ fn fabric_index_is_rejected_unchanged() {
     let index = folder.path().join("index");
     fs::create_dir_all(&index).unwrap();
     fs::write(index.join("CURRENT"), b"MANIFEST-000001\n").unwrap();
-    let before = picture(&index);
+    let before = snapshot(&index);
     let error = LedgerFactory::open(options(folder.path())).unwrap_err();
     assert!(matches!(error, FactoryError::Foreign { file, .. } if file == index.join("CURRENT")));
-    assert_eq!(picture(&index), before);
+    assert_eq!(snapshot(&index), before);
 }
 
 #[test]

@@ -101,7 +101,7 @@ pub struct CheckedBlock {
     brings_config: bool,
     block: Option<Block>,
     /// The config that validates the signatures. `None` for block 0, or if it is unknown.
-    in_force: Option<Arc<Bundle>>,
+    signing_config: Option<Arc<Bundle>>,
 }
 
 impl CheckedBlock {
@@ -117,13 +117,13 @@ impl CheckedBlock {
 
     /// False if its signatures cannot be checked: the config before it is missing, or it is block 0.
     pub fn has_signers(&self) -> bool {
-        self.in_force.is_some()
+        self.signing_config.is_some()
     }
 
     /// Runs the checks that need no other block: content and signatures.
     pub fn finish(&mut self) {
         let Some(block) = self.block.take() else { return };
-        let signatures = self.in_force.take();
+        let signatures = self.signing_config.take();
         let signatures = signatures.map(|bundle| verify_signatures(&block, &bundle));
         let found = [Some(verify_content(&block)), signatures].into_iter().flatten();
         let found = found.filter_map(Result::err);
@@ -182,7 +182,7 @@ impl ChainVerifier {
         let decoded = block.decode()?;
         verify_content(&decoded)?;
         // Verify signatures before the more expensive config, so that only valid signers can cause that cost.
-        let signers = self.in_force_before(number);
+        let signers = self.config_before(number);
         let proof = signers.map(|bundle| proving_signatures(&decoded, &bundle));
         let proof = proof.transpose()?;
         let (mut after, mut faults) = (self.clone(), Vec::new());
@@ -222,10 +222,10 @@ impl ChainVerifier {
         faults.extend(self.check_link(block).err().map(ChainError::Block));
         self.previous = Some((number, *block.hash()));
         let decoded = block.decode().map_err(|error| faults.push(error.into())).ok();
-        let (mut in_force, mut config) = (None, None);
+        let (mut signing_config, mut config) = (None, None);
         if let Some(decoded) = &decoded {
             self.check_last_config(number, decoded, &mut faults);
-            in_force = self.in_force_before(number);
+            signing_config = self.config_before(number);
             config = self.enter_config(number, decoded, &mut faults);
         }
         CheckedBlock {
@@ -233,7 +233,7 @@ impl ChainVerifier {
             config,
             brings_config: decoded.as_ref().is_some_and(|block| brings_config(number, block)),
             block: decoded,
-            in_force,
+            signing_config,
         }
     }
 
@@ -320,7 +320,7 @@ impl ChainVerifier {
     }
 
     /// The config that determines who may sign block `number`. Unknown for block 0 and after a gap.
-    fn in_force_before(&self, number: BlockNumber) -> Option<Arc<Bundle>> {
+    fn config_before(&self, number: BlockNumber) -> Option<Arc<Bundle>> {
         let known = self.config.as_ref().filter(|config| config.is_certain);
         let known = known.filter(|_| number != BlockNumber::GENESIS);
         known.map(|config| Arc::clone(&config.bundle))
@@ -336,7 +336,7 @@ impl ChainVerifier {
         if !brings_config(number, block) {
             return None;
         }
-        let bundle = match self.in_force_before(number) {
+        let bundle = match self.config_before(number) {
             Some(before) => validator::validate(&before, block),
             None => Bundle::from_block(block).map_err(CommitError::from),
         };

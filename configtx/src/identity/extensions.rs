@@ -109,15 +109,15 @@ impl Extensions {
             ParsedExtension::CertificatePolicies(found) => self.policy_rules.set_policies(found),
             ParsedExtension::PolicyMappings(found) => {
                 self.policy_rules.set_mappings(found);
-                self.policy_rules.insists |= extension.critical;
+                self.policy_rules.is_critical_constraint |= extension.critical;
             }
             ParsedExtension::PolicyConstraints(found) => {
                 self.policy_rules.set_constraints(found);
-                self.policy_rules.insists |= extension.critical;
+                self.policy_rules.is_critical_constraint |= extension.critical;
             }
             ParsedExtension::InhibitAnyPolicy(found) => {
                 self.policy_rules.set_inhibition(found);
-                self.policy_rules.insists |= extension.critical;
+                self.policy_rules.is_critical_constraint |= extension.critical;
             }
             ParsedExtension::AuthorityKeyIdentifier(_)
             | ParsedExtension::CRLDistributionPoints(_)

@@ -163,8 +163,10 @@ impl Identity {
     }
 
     fn status(&self) -> &IdentityStatus {
-        self.status
-            .get_or_init(|| self.msp.judge(&self.certificate, self.known_chain.as_ref()))
+        self.status.get_or_init(|| {
+            self.msp
+                .compute_status(&self.certificate, self.known_chain.as_ref())
+        })
     }
 }
 

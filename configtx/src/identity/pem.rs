@@ -96,14 +96,14 @@ fn after_begin(text: &[u8]) -> Option<&[u8]> {
 
 /// Whether `trailer`, which follows `-----END `, ends a block with this label.
 fn is_end_of(label: &[u8], trailer: &[u8]) -> bool {
-    let behind = trailer
+    let suffix = trailer
         .strip_prefix(label)
         .and_then(|rest| rest.strip_prefix(DASHES));
-    let Some(behind) = behind else {
+    let Some(suffix) = suffix else {
         return false;
     };
-    let blanks = behind.iter().take_while(|byte| b" \t".contains(byte)).count();
-    matches!(&behind[blanks..], [] | [b'\r'] | [b'\n', ..] | [b'\r', b'\n', ..])
+    let blanks = suffix.iter().take_while(|byte| b" \t".contains(byte)).count();
+    matches!(&suffix[blanks..], [] | [b'\r'] | [b'\n', ..] | [b'\r', b'\n', ..])
 }
 
 fn decode(base64: &[u8]) -> Option<Vec<u8>> {

@@ -17,7 +17,7 @@ pub(crate) enum RejectedSignature {
 
 impl Policy {
     /// Explains why `identities`, the valid signers among `given` signatures, do not satisfy the policy.
-    pub(super) fn lack(&self, identities: &[AnyIdentity], given: usize) -> String {
+    pub(super) fn explain_failure(&self, identities: &[AnyIdentity], given: usize) -> String {
         let asked = self.principals();
         let is_unfit = |identity: &&AnyIdentity| !asked.iter().any(|principal| identity.satisfies(principal));
         match identities.iter().find(is_unfit) {

@@ -91,13 +91,13 @@ impl Policy {
     ) -> Result<(), PolicyError> {
         match rejected {
             Some(reason) if signers.is_empty() => self.decide(signers, || reason.to_string()),
-            _ => self.decide(signers, || self.lack(signers, given)),
+            _ => self.decide(signers, || self.explain_failure(signers, given)),
         }
     }
 
     /// Evaluates over distinct signers whose signatures are already verified.
     pub fn evaluate_signers(&self, signers: &[AnyIdentity]) -> Result<(), PolicyError> {
-        self.decide(signers, || self.lack(signers, signers.len()))
+        self.decide(signers, || self.explain_failure(signers, signers.len()))
     }
 
     /// [`evaluate_signers`](Self::evaluate_signers) for X.509 identities.

@@ -182,9 +182,9 @@ fn with_odd_root(current: &Bundle) -> ConfigUpdate {
 fn only_new_unreadable_certificates_fail_intake() {
     let current = channel("raft-three");
     let update = with_odd_root(&current);
-    let told = propose(&current, &update).unwrap_err().to_string();
+    let error_text = propose(&current, &update).unwrap_err().to_string();
     let expected = "certificate CN=odd of /Channel/Orderer/OrdererOrg: its serial number is negative";
-    assert!(told.ends_with(expected), "{told}");
+    assert!(error_text.ends_with(expected), "{error_text}");
     let committed = commit(&current, &update, |_| {}).unwrap();
     let next = with_value(&committed, "BatchSize", &batch_size());
     assert!(propose(&committed, &next).is_ok());

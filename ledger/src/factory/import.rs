@@ -54,7 +54,7 @@ pub struct ChainImport<'a> {
 impl LedgerFactory {
     /// Begins to import a channel that does not exist here. Deletes an earlier unfinished import of it.
     pub fn begin_import(&self, channel: &ChannelId) -> Result<ChainImport<'_>, ImportError> {
-        self.begin_import_behind(channel, &[])
+        self.begin_import_after(channel, &[])
     }
 
     /// Creates a new channel in a pruned state, with the individual blocks `kept`, and `newest` directly after the last
@@ -68,7 +68,7 @@ impl LedgerFactory {
         kept: &[SealedBlock],
         newest: &[SealedBlock],
     ) -> Result<Height, ImportError> {
-        let mut incoming = self.begin_import_behind(channel, kept)?;
+        let mut incoming = self.begin_import_after(channel, kept)?;
         if let Some(store) = incoming.store() {
             for block in newest {
                 store.append(block).map_err(|source| ImportError::Append {
@@ -80,7 +80,7 @@ impl LedgerFactory {
         incoming.finish()
     }
 
-    fn begin_import_behind(
+    fn begin_import_after(
         &self,
         channel: &ChannelId,
         kept: &[SealedBlock],

@@ -16,7 +16,7 @@ use std::time::UNIX_EPOCH;
 const FILE: &str = "db";
 
 /// A fingerprint that changes with each write. Empty if there is no such index.
-pub(super) fn look(folder: &Path) -> Vec<u8> {
+pub(super) fn fingerprint(folder: &Path) -> Vec<u8> {
     let Ok(data) = fs::metadata(folder.join(FILE)) else {
         return Vec::new();
     };

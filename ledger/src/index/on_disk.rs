@@ -77,7 +77,7 @@ impl SledIndex {
         };
         match guarded(|| index.database.get(OLDER_KEY))? {
             None => index.remember_older()?,
-            Some(known) if *known == *index.look_at_older() => {}
+            Some(known) if *known == *index.older_fingerprint() => {}
             Some(_) => {
                 return Err(IndexError::Outdated);
             }
@@ -85,12 +85,12 @@ impl SledIndex {
         Ok(index)
     }
 
-    fn look_at_older(&self) -> Vec<u8> {
-        self.older.as_deref().map(older::look).unwrap_or_default()
+    fn older_fingerprint(&self) -> Vec<u8> {
+        self.older.as_deref().map(older::fingerprint).unwrap_or_default()
     }
 
     fn remember_older(&self) -> Result<(), IndexError> {
-        guarded(|| self.database.insert(OLDER_KEY, self.look_at_older()))?;
+        guarded(|| self.database.insert(OLDER_KEY, self.older_fingerprint()))?;
         self.flush()
     }
 

@@ -7,7 +7,7 @@ use protos::{BlockNumber, Height};
 use super::RecordLocation;
 use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{Damage, RecoverError, RecoveryScan};
-use super::search::{behind, next_head};
+use super::search::{next_head, search_start};
 use crate::disk::File;
 
 /// Maximum number of consecutive missing blocks: the content of ten full segment files of tiny blocks.
@@ -95,7 +95,7 @@ impl RecoveryScan<'_> {
 
     /// Returns the highest durable height stored in the records after a fault.
     pub(super) fn known_by_later_records(&self, file: &dyn File, len: u64) -> io::Result<Height> {
-        let from = behind(file, self.at.offset, self.at.number);
+        let from = search_start(file, self.at.offset, self.at.number);
         let rest = len.saturating_sub(from);
         let mut bytes = vec![0; usize::try_from(rest).unwrap_or(usize::MAX)];
         let count = file.read_at(from, &mut bytes)?;

@@ -51,7 +51,7 @@ fn next_intact(file: &dyn File, start: RecordStart, number: BlockNumber) -> Opti
 /// Returns the offset at which to search for the next record when block `due` at offset `at` is unreadable. If the head
 /// is intact, its whole record is skipped, because clients control a block's content and could embed bytes that look
 /// like records.
-pub(crate) fn behind(file: &dyn File, at: u64, due: BlockNumber) -> u64 {
+pub(crate) fn search_start(file: &dyn File, at: u64, due: BlockNumber) -> u64 {
     match read_head(file, at) {
         Ok(head) if head.number == due => at.saturating_add(head.record_bytes()),
         _ => at.saturating_add(1),
@@ -65,7 +65,7 @@ pub(crate) fn next_head(
     len: u64,
     due: BlockNumber,
 ) -> io::Result<Option<(u64, Head)>> {
-    let mut from = behind(file, at, due);
+    let mut from = search_start(file, at, due);
     let mut window = vec![0; SEARCH_BYTES];
     while from.saturating_add(HEAD_BYTES as u64) <= len {
         let count = file.read_at(from, &mut window)?;

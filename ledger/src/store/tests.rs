@@ -89,15 +89,15 @@ fn newest_blocks_are_served_from_memory() {
 #[test]
 fn watchers_receive_each_new_height_once() {
     let mut store = open(&SimDisk::new(1));
-    let heard = Arc::new(AtomicU64::new(0));
-    let sum = Arc::clone(&heard);
+    let received = Arc::new(AtomicU64::new(0));
+    let sum = Arc::clone(&received);
     store.reader().on_height(Box::new(move |height| {
         sum.fetch_add(height.0 * 100 + 1, Ordering::Relaxed);
     }));
     append_all(&mut store, &chain(2));
     store.sync().unwrap();
     store.sync().unwrap();
-    assert_eq!(heard.load(Ordering::Relaxed), 201);
+    assert_eq!(received.load(Ordering::Relaxed), 201);
 }
 
 #[test]

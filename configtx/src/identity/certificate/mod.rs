@@ -102,7 +102,7 @@ impl Certificate {
         }
         // Every name must be well formed, although the issuer's attributes are not used.
         texts(&parsed.issuer, &OID_X509_COMMON_NAME)?;
-        let place = |part: &[u8]| place_of(&der, part).ok_or(CertificateError::Malformed);
+        let place = |part: &[u8]| range_of(&der, part).ok_or(CertificateError::Malformed);
         Ok(Self {
             subject: place(parsed.subject.as_raw())?,
             issuer: place(parsed.issuer.as_raw())?,
@@ -279,7 +279,7 @@ impl fmt::Debug for Certificate {
 }
 
 /// Returns the range of the subslice `part` within `whole`.
-fn place_of(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
+fn range_of(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
     let start = part.as_ptr().addr().checked_sub(whole.as_ptr().addr())?;
     let end = start.checked_add(part.len()).filter(|end| *end <= whole.len())?;
     Some(start..end)

@@ -3,7 +3,7 @@ use crate::identity::der::encode;
 use crate::identity::testing::{Issuer, Spec, p256, sequence};
 
 /// Checks a CA certificate with these settings against Go's rules. Ordain must be able to parse it.
-fn judge(spec: &Spec) -> Result<(), GoFault> {
+fn check_ca(spec: &Spec) -> Result<(), GoFault> {
     let der = Issuer::root(spec, p256()).der;
     Certificate::from_der(&der).expect("the certificate parses");
     check_certificate(&der)
@@ -31,7 +31,7 @@ fn usual_certificates_have_no_fault() {
             raw_serial: Some(serial),
             ..Spec::authority("root")
         };
-        assert_eq!(judge(&spec), Ok(()), "{serial:?}");
+        assert_eq!(check_ca(&spec), Ok(()), "{serial:?}");
     }
 }
 
@@ -47,7 +47,7 @@ fn serial_numbers_are_positive_and_in_shortest_form() {
             raw_serial: Some(serial),
             ..Spec::authority("root")
         };
-        assert_eq!(judge(&spec), Err(fault), "{serial:?}");
+        assert_eq!(check_ca(&spec), Err(fault), "{serial:?}");
     }
 }
 
@@ -60,10 +60,10 @@ fn forbidden_critical_extensions_are_rejected() {
         (35, issuer, "authorityKeyIdentifier"),
     ] {
         assert_eq!(
-            judge(&with(last, true, value.clone())),
+            check_ca(&with(last, true, value.clone())),
             Err(GoFault::Critical(name))
         );
-        assert_eq!(judge(&with(last, false, value)), Ok(()));
+        assert_eq!(check_ca(&with(last, false, value)), Ok(()));
     }
 }
 
@@ -75,10 +75,10 @@ fn critical_policy_extensions_are_rejected() {
         (54, vec![INTEGER, 1, 0], "inhibitAnyPolicy"),
     ] {
         assert_eq!(
-            judge(&with(last, true, value.clone())),
+            check_ca(&with(last, true, value.clone())),
             Err(GoFault::CriticalAndNew(name))
         );
-        assert_eq!(judge(&with(last, false, value)), Ok(()));
+        assert_eq!(check_ca(&with(last, false, value)), Ok(()));
     }
 }
 
@@ -94,7 +94,7 @@ fn forms_that_go_cannot_parse_are_rejected() {
         (32, long, "certificatePolicies"),
         (17, uri, "subjectAltName"),
     ] {
-        assert_eq!(judge(&with(last, false, value)), Err(GoFault::Form(name)));
+        assert_eq!(check_ca(&with(last, false, value)), Err(GoFault::Form(name)));
     }
 }
 

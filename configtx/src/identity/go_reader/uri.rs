@@ -17,8 +17,8 @@ pub(super) fn reads(text: &str) -> bool {
 
 /// Returns true if each `%` is followed by two hex digits.
 fn is_escaped_well(text: &str) -> bool {
-    text.split('%').skip(1).all(|behind| {
-        let digits = behind.as_bytes().get(..2);
+    text.split('%').skip(1).all(|suffix| {
+        let digits = suffix.as_bytes().get(..2);
         digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
     })
 }

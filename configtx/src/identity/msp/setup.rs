@@ -287,7 +287,7 @@ impl Inner {
     /// With node OUs enabled, the right unit is sufficient. Otherwise, and below level 1.4.3, the certificate must be
     /// valid.
     fn check_admin(&self, admin: &Arc<Certificate>) -> Result<(), MspError> {
-        let status = self.judge(admin, None);
+        let status = self.compute_status(admin, None);
         let by_unit = self.node_ous.is_some();
         if !by_unit || self.level < MspLevel::V1_4_3 {
             let admin_error = |source| MspError::Admin {

@@ -29,13 +29,21 @@ impl IdentityStatus {
 
 impl Msp {
     /// Validates an identity of this MSP. `known` is its chain, if already built.
-    pub(crate) fn judge(&self, certificate: &Arc<Certificate>, known: Option<&Chain>) -> IdentityStatus {
-        self.0.judge(certificate, known)
+    pub(crate) fn compute_status(
+        &self,
+        certificate: &Arc<Certificate>,
+        known: Option<&Chain>,
+    ) -> IdentityStatus {
+        self.0.compute_status(certificate, known)
     }
 }
 
 impl Inner {
-    pub(super) fn judge(&self, certificate: &Arc<Certificate>, known: Option<&Chain>) -> IdentityStatus {
+    pub(super) fn compute_status(
+        &self,
+        certificate: &Arc<Certificate>,
+        known: Option<&Chain>,
+    ) -> IdentityStatus {
         let chain = self.identity_chain(certificate, known);
         let units = certificate.organizational_units();
         let chain_identifier = chain

@@ -27,7 +27,7 @@ pub(crate) struct PolicyRules {
     /// Number of further certificates after which `anyPolicy` no longer matches.
     no_any_after: Option<u32>,
     /// Whether any extension that constrains policies is critical.
-    pub(crate) insists: bool,
+    pub(crate) is_critical_constraint: bool,
 }
 
 impl PolicyRules {
@@ -56,13 +56,13 @@ impl PolicyRules {
     }
 
     /// Returns the policies from `above` that remain valid at this certificate.
-    fn go_on(&self, above: &ValidPolicies, any_counts: bool) -> ValidPolicies {
-        let goes_on =
+    fn propagate(&self, above: &ValidPolicies, any_counts: bool) -> ValidPolicies {
+        let is_inherited =
             |policy: &Policy| above.0.contains_key(ANY) || above.continued().any(|one| one == policy);
         let own = self
             .policies
             .iter()
-            .filter(|policy| ***policy != *ANY && goes_on(policy));
+            .filter(|policy| ***policy != *ANY && is_inherited(policy));
         let mut valid = ValidPolicies(
             own.map(|policy| (policy.clone(), [policy.clone()].into()))
                 .collect(),
@@ -112,10 +112,10 @@ impl ValidPolicies {
 /// True if the policies along `chain` satisfy its certificates, or none requires any.
 pub(crate) fn hold(chain: &Chain) -> bool {
     let mut rules = chain.iter().map(|link| &link.extensions().policy_rules);
-    !rules.any(|rules| rules.insists) || hold_strictly(chain)
+    !rules.any(|rules| rules.is_critical_constraint) || check_policies(chain)
 }
 
-fn hold_strictly(chain: &Chain) -> bool {
+fn check_policies(chain: &Chain) -> bool {
     // The root's policy extensions are ignored.
     let Some((_, [leaf, authorities @ ..])) = chain.split_last() else {
         return true;
@@ -128,7 +128,7 @@ fn hold_strictly(chain: &Chain) -> bool {
         let is_self_issued = authority.raw_issuer() == authority.raw_subject();
         valid = valid
             .filter(|_| !rules.policies.is_empty())
-            .map(|above| rules.go_on(&above, any > 0 || is_self_issued));
+            .map(|above| rules.propagate(&above, any > 0 || is_self_issued));
         let is_renamed = valid
             .as_mut()
             .is_none_or(|valid| rules.rename(valid, mapping > 0));
@@ -144,7 +144,7 @@ fn hold_strictly(chain: &Chain) -> bool {
     let rules = &leaf.extensions().policy_rules;
     let valid = valid
         .filter(|_| !rules.policies.is_empty())
-        .map(|above| rules.go_on(&above, any > 0));
+        .map(|above| rules.propagate(&above, any > 0));
     let must_have_one = explicit <= 1 || rules.explicit_after == Some(0);
     !must_have_one || valid.is_some_and(|valid| !valid.0.is_empty())
 }

@@ -23,7 +23,7 @@ impl TlsAuthorities {
     pub fn check_shown<'a>(
         &self,
         certificate: &[u8],
-        behind: impl IntoIterator<Item = &'a [u8]>,
+        intermediates: impl IntoIterator<Item = &'a [u8]>,
         usage: Usage,
         now: SystemTime,
     ) -> Result<(), TlsCertificateError> {
@@ -31,7 +31,7 @@ impl TlsAuthorities {
         let mut pool = self.0.clone();
         // Old X.509 versions do not state whether a certificate may issue others. A trusted root of such a version may.
         // One sent by a peer may not, or the owner of any certificate could issue more.
-        let issuers = behind.into_iter().filter_map(read);
+        let issuers = intermediates.into_iter().filter_map(read);
         for issuer in issuers.filter(|issuer| issuer.is_authority()) {
             pool.add_intermediate(issuer);
         }
@@ -84,8 +84,9 @@ mod tests {
         };
         let leaf = middle.issue(&leaf, &p256());
         let authorities = TlsAuthorities::of_roots([&root.der[..]]);
-        let check =
-            |behind: &[&[u8]], usage| authorities.check_shown(&leaf, behind.iter().copied(), usage, now());
+        let check = |intermediates: &[&[u8]], usage| {
+            authorities.check_shown(&leaf, intermediates.iter().copied(), usage, now())
+        };
         assert_eq!(check(&[&middle.der], Usage::ServerAuth), Ok(()));
         assert!(matches!(
             check(&[&middle.der], Usage::ClientAuth),

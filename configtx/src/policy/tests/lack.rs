@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns the error message of the policy `name` for these signers.
-fn told(world: &World, root: &ConfigGroup, name: &str, signed: &[&Signed]) -> String {
+fn error_text(world: &World, root: &ConfigGroup, name: &str, signed: &[&Signed]) -> String {
     let tree = world.tree(root).unwrap();
     tree.evaluate(name, &views(signed)).unwrap_err().to_string()
 }
@@ -16,7 +16,7 @@ fn error_names_identity_and_required_roles() {
     let peer = world.signed_by("peer");
     for (policy, roles) in [("Writers", "Org.client"), ("Both", "Org.admin, Org.client")] {
         assert_eq!(
-            told(&world, &root, policy, &[&peer]),
+            error_text(&world, &root, policy, &[&peer]),
             format!("policy /Channel/{policy} is not satisfied: Org (OU=peer) is none of {roles}")
         );
     }
@@ -40,8 +40,8 @@ fn error_explains_rejected_identity_or_signature() {
         (&world.signed_by("CLIENT"), "0 of its OUs name a role"),
         (&World::new().signed_by("client"), "signed by unknown authority"),
     ] {
-        let told = told(&world, &root, "Writers", &[signed]);
-        assert!(told.contains(reason), "{reason} in {told}");
+        let error_text = error_text(&world, &root, "Writers", &[signed]);
+        assert!(error_text.contains(reason), "{reason} in {error_text}");
     }
 }
 
@@ -52,7 +52,7 @@ fn error_reports_too_few_signatures() {
     root.policies.insert("Two".to_owned(), two);
     let admin = world.signed_by("admin");
     assert_eq!(
-        told(&world, &root, "Two", &[&admin, &admin]),
+        error_text(&world, &root, "Two", &[&admin, &admin]),
         "policy /Channel/Two is not satisfied: 1 of 2 signatures count, and more are needed"
     );
 }
@@ -77,9 +77,9 @@ fn error_abbreviates_long_principal_list() {
     };
     root.policies
         .insert("Many".to_owned(), entry(1, many.encode_to_vec()));
-    let told = told(&world, &root, "Many", &[&world.signed_by("client")]);
+    let error_text = error_text(&world, &root, "Many", &[&world.signed_by("client")]);
     assert!(
-        told.ends_with("Org with OU unit7, ...") && told.len() < 400,
-        "{told}"
+        error_text.ends_with("Org with OU unit7, ...") && error_text.len() < 400,
+        "{error_text}"
     );
 }

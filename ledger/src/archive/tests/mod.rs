@@ -283,7 +283,7 @@ impl Random {
 }
 
 /// A node whose two disks lose power at random, and whose archive is sometimes unreachable.
-struct Life {
+struct SimNode {
     random: Random,
     disk: SimDisk,
     stored: SimDisk,
@@ -295,12 +295,12 @@ struct Life {
     durable: u64,
 }
 
-impl Life {
+impl SimNode {
     fn new(seed: u64) -> Self {
         let mut random = Random(seed);
         let configs: Vec<_> = (1..60).filter(|_| random.below(9) == 0).collect();
         let joined = random.below(2) * (2 + random.below(15));
-        let life = Self {
+        let node = Self {
             random,
             disk: SimDisk::new(seed),
             stored: SimDisk::new(!seed),
@@ -310,13 +310,13 @@ impl Life {
             joined,
             durable: joined,
         };
-        let kept = life.blocks.iter().take(usize::try_from(joined).unwrap());
-        let kept = kept.filter(|block| life.stays(block.number().0, joined));
+        let kept = node.blocks.iter().take(usize::try_from(joined).unwrap());
+        let kept = kept.filter(|block| node.stays(block.number().0, joined));
         let kept: Vec<_> = kept.cloned().collect();
-        factory(&life.disk, &life.index)
+        factory(&node.disk, &node.index)
             .create_pruned(&channel(), &kept, &[])
             .unwrap();
-        life
+        node
     }
 
     fn stays(&self, number: u64, first: u64) -> bool {
@@ -387,21 +387,21 @@ impl Life {
 
 #[test]
 fn retained_blocks_survive_crashes_and_archive_outages() {
-    live(300);
+    run_seeds(300);
 }
 
 #[test]
 #[ignore = "takes a minute; run `cargo test -p ledger --lib 5000_seeds -- --ignored`"]
 fn nothing_is_missing_in_5000_seeds() {
-    live(5_000);
+    run_seeds(5_000);
 }
 
-fn live(seeds: u64) {
+fn run_seeds(seeds: u64) {
     let mut pruned = 0;
     for seed in 0..seeds {
         let lived = std::panic::catch_unwind(|| {
-            let mut life = Life::new(seed);
-            (0..6).map(|_| life.run()).max() > Some(life.joined)
+            let mut node = SimNode::new(seed);
+            (0..6).map(|_| node.run()).max() > Some(node.joined)
         });
         pruned += u64::from(lived.unwrap_or_else(|_| panic!("seed {seed}")));
     }

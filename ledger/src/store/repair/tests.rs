@@ -28,7 +28,7 @@ fn filled(disk: &SimDisk, index: &Arc<MemoryIndex>, blocks: &[SealedBlock]) -> B
 }
 
 /// The same block with the longer signatures of another orderer.
-fn of_another(block: &SealedBlock) -> SealedBlock {
+fn with_other_signatures(block: &SealedBlock) -> SealedBlock {
     let mut copy = block.decode().unwrap();
     copy.metadata.get_or_insert_default().metadata = vec![vec![9; 77].into()];
     let copy = SealedBlock::seal(&copy).unwrap();
@@ -47,7 +47,7 @@ fn repair(
     while let Some(gap) = repair.next_gap()? {
         gaps.push((gap.first.0, gap.end.0));
         for missing in gap.first.0..gap.end.0 {
-            repair.fill(&of_another(&blocks[usize::try_from(missing).unwrap()]))?;
+            repair.fill(&with_other_signatures(&blocks[usize::try_from(missing).unwrap()]))?;
         }
     }
     store.finish_repair(repair)?;
@@ -63,7 +63,7 @@ fn originals(store: &BlockStore, blocks: &[SealedBlock]) -> Vec<u64> {
         if read == written {
             same.push(written.number().0);
         } else {
-            assert_eq!(*read, of_another(written));
+            assert_eq!(*read, with_other_signatures(written));
         }
     }
     same
@@ -181,7 +181,7 @@ fn longer_segment_file_from_another_member_is_accepted() {
     let file = disk.root().open(&segment::file_name(files[0])).unwrap();
     let mut offset = 0;
     for block in &blocks {
-        let block = of_another(block);
+        let block = with_other_signatures(block);
         let head = Head::of(block.number(), Height(block.number().0), block.bytes()).unwrap();
         file.write_at(offset, &[&head.encode(), block.bytes()]).unwrap();
         offset += head.record_bytes();
@@ -221,7 +221,7 @@ fn appends_continue_during_repair_of_active_file() {
         repair.fill(&blocks[5]),
         Err(RepairError::NotNext { .. })
     ));
-    repair.fill(&of_another(&blocks[4])).unwrap();
+    repair.fill(&with_other_signatures(&blocks[4])).unwrap();
     assert_eq!(repair.next_gap().unwrap(), None);
     store.append(&blocks[7]).unwrap();
     store.finish_repair(repair).unwrap();
@@ -245,13 +245,13 @@ fn damaged_block_is_read_from_spare_and_reported() {
     }
     let (file, offset) = place(&store, 3);
     disk.flip_bit(&file, offset + 40, 2).unwrap();
-    let told = Arc::new(std::sync::Mutex::new(Vec::new()));
-    let seen = Arc::clone(&told);
+    let reported = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let seen = Arc::clone(&reported);
     store
         .reader()
         .on_damage(Box::new(move |block| seen.lock().unwrap().push(block.number.0)));
     assert_eq!(originals(&store, &blocks), without(&[], 12));
-    assert_eq!(*told.lock().unwrap(), [3]);
+    assert_eq!(*reported.lock().unwrap(), [3]);
     assert_eq!(store.reader().copy(BlockNumber(3)), Some(blocks[3].clone()));
     assert!(store.reader().check(BlockNumber(3)).is_err());
     assert_eq!(store.reader().copy(BlockNumber(5)), None);

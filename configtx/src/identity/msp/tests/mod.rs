@@ -27,11 +27,11 @@ fn msp(settings: &FabricMspConfig) -> Msp {
 }
 
 /// Reads and validates a certificate that `issuer` makes from `spec` for a fresh key.
-fn judge(msp: &Msp, issuer: &Issuer, spec: &Spec) -> Result<(), IdentityError> {
-    judge_key(msp, issuer, spec, &p256())
+fn validate_issued(msp: &Msp, issuer: &Issuer, spec: &Spec) -> Result<(), IdentityError> {
+    validate_with_key(msp, issuer, spec, &p256())
 }
 
-fn judge_key(msp: &Msp, issuer: &Issuer, spec: &Spec, key: &TestKey) -> Result<(), IdentityError> {
+fn validate_with_key(msp: &Msp, issuer: &Issuer, spec: &Spec, key: &TestKey) -> Result<(), IdentityError> {
     msp.deserialize(&serialized(issuer.issue_pem(spec, key)))?
         .validate()
 }

@@ -91,7 +91,7 @@ fn the_chain_identifier_hashes_the_authorities_with_the_named_function() {
             ..settings(&[&root], &[])
         });
         let certificate = Certificate::from_der(&root.issue(&Spec::leaf("user"), &p256())).unwrap();
-        let status = msp.judge(&Arc::new(certificate), None);
+        let status = msp.compute_status(&Arc::new(certificate), None);
         let expected = digest::digest(algorithm, &root.der);
         assert_eq!(
             status.chain_identifier.as_deref(),

@@ -26,10 +26,10 @@ fn all_keys_of_identities_and_authorities_may_be_mixed() {
 fn rsa_keys_are_never_identities_and_ed25519_ones_only_at_level_3() {
     let root = root();
     let msp = msp(&settings(&[&root], &[]));
-    let rsa = judge_key(&msp, &root, &Spec::leaf("user"), &rsa(false));
+    let rsa = validate_with_key(&msp, &root, &Spec::leaf("user"), &rsa(false));
     assert_eq!(broken(rsa), BrokenRule::KeyAlgorithm(KeyAlgorithm::Rsa));
     let lower = Msp::new(&config(&settings(&[&root], &[])), MspLevel::V1_4_3).unwrap();
-    let ed25519 = judge_key(&lower, &root, &Spec::leaf("user"), &ed25519());
+    let ed25519 = validate_with_key(&lower, &root, &Spec::leaf("user"), &ed25519());
     assert_eq!(broken(ed25519), BrokenRule::KeyAlgorithm(KeyAlgorithm::Ed25519));
 }
 
@@ -39,7 +39,7 @@ fn ca_certificate_is_not_a_valid_identity() {
     let msp = msp(&settings(&[&root], &[]));
     let own = msp.deserialize(&serialized(root.pem())).unwrap();
     assert_eq!(broken(own.validate()), BrokenRule::Authority);
-    let below = judge(
+    let below = validate_issued(
         &msp,
         &root,
         &Spec {
@@ -55,8 +55,8 @@ fn a_root_above_an_intermediate_issues_no_identities() {
     let root = root();
     let mid = root.issue_authority(&Spec::authority("mid"), p256());
     let msp = msp(&settings(&[&root], &[&mid]));
-    assert_eq!(judge(&msp, &mid, &Spec::leaf("user")), Ok(()));
-    let by_root = broken(judge(&msp, &root, &Spec::leaf("user")));
+    assert_eq!(validate_issued(&msp, &mid, &Spec::leaf("user")), Ok(()));
+    let by_root = broken(validate_issued(&msp, &root, &Spec::leaf("user")));
     assert!(matches!(by_root, BrokenRule::InnerIssuer { .. }));
 }
 
@@ -71,7 +71,7 @@ fn chain_is_validated_one_second_after_leaf_start() {
     );
     let msp = msp(&settings(&[&root], &[]));
     let from = |start| {
-        judge(
+        validate_issued(
             &msp,
             &root,
             &Spec {
@@ -94,7 +94,7 @@ fn chain_is_validated_one_second_after_leaf_start() {
         end: "20260102000000Z",
         ..Spec::leaf("user")
     };
-    assert_eq!(judge(&msp, &root, &past), Ok(()), "expired long ago");
+    assert_eq!(validate_issued(&msp, &root, &past), Ok(()), "expired long ago");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn ambiguous_chain_is_rejected() {
         same_key(),
     );
     let msp = msp(&settings(&[&root, &again], &[]));
-    let result = judge_key(&msp, &root, &Spec::leaf("user"), &key);
+    let result = validate_with_key(&msp, &root, &Spec::leaf("user"), &key);
     assert!(matches!(
         chain_fault(result),
         ChainError::Ambiguous { chains: 2, .. }
@@ -123,7 +123,7 @@ fn extended_usage_if_present_must_include_servers() {
     let root = root();
     let msp = msp(&settings(&[&root], &[]));
     let with = |usages: &[&'static [u8]]| {
-        judge(
+        validate_issued(
             &msp,
             &root,
             &Spec {
@@ -145,7 +145,7 @@ fn extended_usage_if_present_must_include_servers() {
 fn an_unknown_critical_extension_invalidates() {
     let root = root();
     let msp = msp(&settings(&[&root], &[]));
-    let result = judge(
+    let result = validate_issued(
         &msp,
         &root,
         &Spec {
@@ -168,7 +168,7 @@ fn name_constraints_apply_to_alternative_and_common_names() {
     let root = Issuer::root(&spec, p256());
     let msp = msp(&settings(&[&root], &[]));
     let with = |name, dns_names: &[&'static str]| {
-        judge(
+        validate_issued(
             &msp,
             &root,
             &Spec {
@@ -202,14 +202,14 @@ fn path_length_limits_are_enforced() {
         p256(),
     );
     assert_eq!(
-        judge(&msp(&settings(&[&root], &[])), &root, &Spec::leaf("user")),
+        validate_issued(&msp(&settings(&[&root], &[])), &root, &Spec::leaf("user")),
         Ok(())
     );
     let mid = root.issue_authority(&Spec::authority("mid"), p256());
     // The intermediate is one step below the root and within the limit, but the certificates it issues are not.
     let msp = msp(&settings(&[&root], &[&mid]));
     assert!(matches!(
-        chain_fault(judge(&msp, &mid, &Spec::leaf("user"))),
+        chain_fault(validate_issued(&msp, &mid, &Spec::leaf("user"))),
         ChainError::UnknownAuthority {
             fault: Some(crate::identity::LinkFault::PathLength),
             ..
@@ -226,7 +226,7 @@ fn an_issuer_without_cert_sign_issues_nothing() {
     let root = Issuer::root(&spec, ed25519());
     let msp = msp(&settings(&[&root], &[]));
     assert!(matches!(
-        chain_fault(judge(&msp, &root, &Spec::leaf("user"))),
+        chain_fault(validate_issued(&msp, &root, &Spec::leaf("user"))),
         ChainError::UnknownAuthority {
             fault: Some(crate::identity::LinkFault::NotSigned),
             ..
@@ -247,7 +247,7 @@ fn only_a_list_that_the_issuer_signed_revokes() {
             revocation_list,
             ..settings(&[&root], &[])
         });
-        judge(&msp, &root, user)
+        validate_issued(&msp, &root, user)
     };
     let genuine = || root.revocation_list(&[3, 7], &root.key, Some(&root));
     let forged = || root.revocation_list(&[7], &other.key, Some(&root));
@@ -289,13 +289,13 @@ fn a_required_unit_must_come_from_its_certifier() {
         units: vec!["client", "sales"],
         ..Spec::leaf("user")
     };
-    assert_eq!(judge(&msp, &one, &sales), Ok(()));
+    assert_eq!(validate_issued(&msp, &one, &sales), Ok(()));
     assert!(matches!(
-        broken(judge(&msp, &two, &sales)),
+        broken(validate_issued(&msp, &two, &sales)),
         BrokenRule::Unit { .. }
     ));
     assert!(matches!(
-        broken(judge(&msp, &one, &Spec::leaf("user"))),
+        broken(validate_issued(&msp, &one, &Spec::leaf("user"))),
         BrokenRule::Unit { .. }
     ));
 }
@@ -309,7 +309,7 @@ fn exactly_one_node_ou_under_its_certifier() {
     with.fabric_node_ous.as_mut().unwrap().client_ou_identifier = Some(ou("client", one.pem()));
     let msp = msp(&with);
     let units = |issuer: &Issuer, units: &[&'static str]| {
-        judge(
+        validate_issued(
             &msp,
             issuer,
             &Spec {
@@ -343,7 +343,7 @@ fn admin_node_ou_is_ignored_below_1_4_3() {
     let root = root();
     let msp = Msp::new(&config(&settings(&[&root], &[])), MspLevel::V1_3).unwrap();
     let units = |units: &[&'static str]| {
-        judge(
+        validate_issued(
             &msp,
             &root,
             &Spec {
