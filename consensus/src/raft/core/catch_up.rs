@@ -13,7 +13,7 @@ use crate::wal::Checkpoint;
 enum PullState {
     #[default]
     Idle,
-    /// This write records that the ledger may get ahead of the log.
+    /// Waiting for the log write which records that the ledger may get ahead of the log.
     Recording {
         number: u64,
         through: BlockNumber,

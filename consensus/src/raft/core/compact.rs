@@ -10,8 +10,8 @@ use crate::wal::{Checkpoint, LogWrite, MembersAt};
 const INTERVAL_DEFAULT: usize = 16 << 20;
 /// Bounds memory: the log since the last checkpoint is held in memory.
 const INTERVAL_MAX: usize = 64 << 20;
-/// Entries kept before a checkpoint, in bytes and at least in number, so that slightly slow followers need no snapshot.
-/// Fabric's orderer writes a block without consenter metadata if a snapshot is only one block ahead of it.
+/// Maximum size and minimum number of entries retained before a checkpoint, so that slightly slow followers need no
+/// snapshot. Fabric's orderer writes a block without consenter metadata if a snapshot is only one block ahead of it.
 const KEPT_BYTES: usize = 2 << 20;
 const KEPT_ENTRIES: u64 = 4;
 

@@ -42,7 +42,7 @@ impl Clock {
 
 /// Validation rules and resulting actions of one step.
 pub(super) struct StepContext<'a> {
-    /// None during startup, when there are no envelopes to check.
+    /// `None` during startup, when there are no envelopes to check.
     pub(super) rules: Option<&'a dyn Revalidate>,
     pub(super) actions: &'a mut Vec<Action>,
 }
@@ -107,7 +107,7 @@ impl View<'_> {
         self.members.ids().contains(&self.node.id())
     }
 
-    /// Revalidates an envelope if the config has changed. Returns it as it may be ordered now.
+    /// Revalidates an envelope if the config has changed. Returns the envelope to order.
     pub(super) fn still_valid(
         &self,
         envelope: &Envelope,
@@ -119,7 +119,7 @@ impl View<'_> {
             return Ok(envelope.clone());
         }
         let rules = ctx.rules.ok_or_else(|| RevalidateError {
-            reason: "the chain has just begun".to_owned(),
+            reason: "the chain is still starting".to_owned(),
         })?;
         match kind {
             SubmissionKind::Normal => rules.revalidate_normal(envelope).map(|()| envelope.clone()),
@@ -127,8 +127,8 @@ impl View<'_> {
         }
     }
 
-    /// Treats all members as alive, so that the leader and the owner of an envelope decide alike. The quorum was
-    /// checked when the update was submitted, and an update of the members is void after another one.
+    /// Treats all members as active, so that the leader and the envelope's owner reach the same result. The quorum was
+    /// checked at submission, and any intervening membership update invalidates this one.
     fn members_at_recheck(&self) -> Members {
         let ids = self.members.ids().to_vec();
         Members {

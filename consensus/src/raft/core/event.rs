@@ -20,13 +20,13 @@ use crate::wal::LogState;
 pub enum Event {
     /// One tick interval has passed.
     Tick,
-    /// An envelope submitted on this node. Only while `RaftCore::accepts`.
+    /// An envelope submitted on this node. Allowed only while `RaftCore::accepts` returns true.
     Submitted {
         /// Strictly increasing, from 1.
         ticket: TicketId,
         submission: Submission,
     },
-    /// A message of another consenter. Only the sender is verified.
+    /// A message from another consenter. Only the sender has been verified.
     Received {
         /// Identified by its TLS certificate.
         from: ConsenterId,
@@ -53,7 +53,7 @@ pub enum Event {
     BatchTimerFired { token: TimerToken },
     /// The writes of all [`Action::Persist`](super::Action::Persist) up to `number` are durable.
     Persisted { number: u64 },
-    /// A block of normal envelopes is durable. In order, once each.
+    /// A block of normal envelopes is durable. Reported in order, once per block.
     Written {
         /// The oldest block not reported yet.
         number: BlockNumber,
@@ -68,8 +68,8 @@ pub enum Event {
     /// A block fetched by [`Action::CatchUp`](super::Action::CatchUp). Reported in order before `CaughtUp`, from
     /// [`RaftCore::unseen_from`](super::RaftCore::unseen_from) on.
     Pulled { block: Block },
-    /// A config block that changes the consensus type is durable. Nothing more is ordered here, and the core ends once
-    /// the others can have received the block.
+    /// A config block that changes the consensus type is durable. Ordering stops, and the core shuts down after the
+    /// other members have had time to receive the block.
     TypeChanged {
         /// The oldest block not reported yet.
         number: BlockNumber,
@@ -86,7 +86,7 @@ pub enum Event {
     /// No consenter has more than the genesis block: a result of [`Action::CheckIfNew`](super::Action::CheckIfNew) or
     /// [`Action::CheckIfRemoved`](super::Action::CheckIfRemoved).
     ChannelIsNew,
-    /// Another orderer has a block 1: a result of [`Action::CheckIfNew`](super::Action::CheckIfNew) or
+    /// Another orderer has block 1: a result of [`Action::CheckIfNew`](super::Action::CheckIfNew) or
     /// [`Action::CheckIfRemoved`](super::Action::CheckIfRemoved).
     ChannelHasBlocks {
         /// Whether it equals block 1 of this node's former ledger.
@@ -110,7 +110,7 @@ pub enum Event {
     WriteFailed(WriteError),
     /// Start of a graceful shutdown. Envelopes accepted earlier may still be submitted.
     Halt,
-    /// No more submissions follow: order pending envelopes, transfer leadership, and end.
+    /// No more submissions follow: order pending envelopes, transfer leadership, and stop.
     AllSubmitted,
 }
 
@@ -135,7 +135,7 @@ pub struct ConfigInForce {
     pub options: RaftOptions,
 }
 
-/// The newest block of a ledger, as a chain needs it.
+/// The ledger's newest block, with the fields that a chain needs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tip {
     pub number: BlockNumber,
@@ -144,7 +144,7 @@ pub struct Tip {
     /// From the newest block that has consenter metadata: consenter ids, next id, raft index. Genesis block: ids 1..n,
     /// n + 1, 0.
     pub metadata: BlockMetadata,
-    /// The block as a log entry holds it, without metadata; used for checkpoints.
+    /// The block as stored in a log entry, without metadata. Used for checkpoints.
     pub entry: Bytes,
 }
 
@@ -159,7 +159,7 @@ impl Tip {
 pub struct Origin {
     /// Hash of the genesis block's header.
     pub genesis: Hash,
-    /// Hash of block 1's header; none if there is none.
+    /// Hash of block 1's header, if that block exists.
     pub first: Option<Hash>,
 }
 

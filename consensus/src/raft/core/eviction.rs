@@ -8,10 +8,10 @@
 //! | the newest config of other orderers does not list it | as soon as it has the blocks up to that config |
 //! | the channel has another consensus type | after two election timeouts, so that the others can receive the block |
 //!
-//! Without a leader, a member fetches the newest config of the others: its own may be too old to recognize the leader,
-//! or the channel may have another consensus type. It does so every four election timeouts, and immediately if it has no
-//! log or a peer uses a newer id. A member removed while it was down is not notified. If it has a log, it acts on a config
-//! that does not list it only after `EvictionSuspicion` (`docs/spec/behaviour.md` §5.7).
+//! Without a leader, a member fetches the newest config from other orderers: its own may be too old to recognize the
+//! leader, or the channel may have changed consensus type. It fetches every four election timeouts, and immediately if
+//! it has no log or a peer uses a newer id. A member removed while it was down is not notified. A member with a log
+//! acts on a config that excludes it only after `EvictionSuspicion` (`docs/spec/behaviour.md` §5.7).
 
 use protos::BlockNumber;
 
@@ -24,20 +24,20 @@ use crate::raft::error::StateError;
 
 #[derive(Debug)]
 pub(super) struct Eviction {
-    /// Ticks without a leader after which it suspects that it was removed.
+    /// Ticks without a leader after which the member suspects eviction.
     suspicion_after: u64,
     asked_at: Option<u64>,
-    /// When it last fetched the newest config without that suspicion.
+    /// Tick of the last config fetch that was not triggered by eviction suspicion.
     refreshed_at: Option<u64>,
     /// The newest config does not list this member. It ignores all messages from then on, and writes nothing.
     is_evicted: bool,
-    /// Tick at which it ends after a change of consensus type.
+    /// Tick at which the core stops after a change of consensus type.
     ends_at: Option<u64>,
 }
 
 impl Eviction {
-    /// Waits at least two election timeouts, within which this member has requested votes. If it was removed, the
-    /// others reject the request, and log that it still runs.
+    /// The suspicion timeout is at least two election timeouts, so that this member requests votes first. If it was
+    /// removed, its peers reject the request and log that it is still running.
     pub(super) fn new(suspicion_after: u64, election_ticks: u64) -> Self {
         Self {
             suspicion_after: suspicion_after.max(2 * election_ticks),
@@ -63,7 +63,7 @@ impl Eviction {
         is_due
     }
 
-    /// Called each tick: fetches the newest config when due. Returns the reason if this member must end.
+    /// Called on each tick to fetch the newest config when due. Returns the reason if this member must stop.
     pub(super) fn tick(
         &mut self,
         view: View<'_>,
@@ -105,8 +105,8 @@ impl Eviction {
         }
     }
 
-    /// Handles the newest config block of the others, unless there is a leader again. Returns whether to fetch the blocks
-    /// up to it.
+    /// Handles the newest config block from other orderers, unless a leader has been found. Returns whether to fetch
+    /// the blocks up to it.
     pub(super) fn compare_with_newest_config(
         &mut self,
         view: View<'_>,
@@ -134,7 +134,7 @@ impl Eviction {
             Ok(_) if !is_suspecting && !voting.lacks_log() => {}
             // The responding orderer may lag behind this member.
             Ok(_) if number <= view.apply.tip().number => {}
-            Ok(_) if view.apply.is_busy() => {} // repeated later
+            Ok(_) if view.apply.is_busy() => {} // retried later
             Ok(_) => {
                 self.is_evicted = true;
                 ctx.notice(Notice::Evicted { number });
@@ -143,7 +143,7 @@ impl Eviction {
         self.is_evicted
     }
 
-    /// Schedules the end after a change of consensus type.
+    /// Schedules shutdown after a change of consensus type.
     pub(super) fn schedule_end(
         &mut self,
         view: View<'_>,

@@ -5,8 +5,8 @@
 //!   └────> the time is up ──> a leader offers leadership all the same, and gets some more time ───────────────┘
 //! ```
 //!
-//! Envelopes that are not in a block by then are saved for the next run (`saved`). A single member has no time limit,
-//! since no other could order them.
+//! Envelopes that are not in a block by the deadline are saved for the next run (`saved`). A single member has no
+//! deadline, since no other node could order them.
 
 use super::context::View;
 

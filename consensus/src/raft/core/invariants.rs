@@ -1,7 +1,7 @@
 //! Raft invariants that are cheap enough to check at runtime. Simulation checks more.
 //!
-//! A violation means a bug, or a log restored from a backup. The chain ends before anything that depends on it is
-//! written or sent.
+//! A violation indicates a bug, or a log restored from a backup. The chain stops before any dependent write or message
+//! is issued.
 
 use protos::ConsenterId;
 
@@ -29,9 +29,9 @@ pub(super) struct ObservedState {
 pub(super) enum Violation {
     #[error("the term decreased from {0} to {1}")]
     TermDecreased(u64, u64),
-    #[error("votes for {first} and for {second} in term {term}")]
+    #[error("voted for both {first} and {second} in term {term}")]
     TwoVotes { first: u64, second: u64, term: u64 },
-    #[error("{first} and {second} lead in term {term}")]
+    #[error("both {first} and {second} are leaders in term {term}")]
     TwoLeaders {
         first: ConsenterId,
         second: ConsenterId,

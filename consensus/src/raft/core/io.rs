@@ -33,7 +33,7 @@ impl RaftCore {
             ClusterMessage::Consensus { payload, metadata } => {
                 let metadata = ClusterMetadata::decode(metadata).unwrap_or_else(|_| {
                     self.refusals
-                        .refuse(view!(self), from, "cluster metadata does not decode", ctx);
+                        .refuse(view!(self), from, "cannot decode the cluster metadata", ctx);
                     ClusterMetadata::default()
                 });
                 self.consensus(from, &payload, metadata.taken_part.as_ref(), ctx);
@@ -99,7 +99,8 @@ impl RaftCore {
         }
     }
 
-    /// Whether raft may process the message now. If not it is dropped; raft sends it again.
+    /// Returns whether raft may process the message now. Otherwise the message is dropped, and the sender retransmits
+    /// it.
     fn may_step(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) -> bool {
         match incoming.class {
             MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot => {
@@ -126,7 +127,7 @@ impl RaftCore {
         }
     }
 
-    /// Without a log, the first leader's commit index decides from which entry on this member votes.
+    /// For a member without a log, uses the first leader's commit index as the index at which it starts voting.
     fn learn_votes_from(&mut self, incoming: &Incoming, ctx: &mut StepContext<'_>) {
         if !matches!(
             self.voting.status(),
@@ -174,13 +175,14 @@ impl RaftCore {
         number
     }
 
-    /// Like [`persist`](Self::persist), for what must be durable before any later message is sent.
+    /// Like [`persist`](Self::persist), but the write must be durable before any later message is sent.
     pub(super) fn persist_first(&mut self, write: LogWrite, ctx: &mut StepContext<'_>) {
         self.persist(write, ctx);
         self.log.require_sync();
     }
 
-    /// Persists a changed list once this member participates, and lets a leader distribute it.
+    /// Persists changes to the seen members once this member participates, and updates the metadata that a leader
+    /// distributes.
     pub(super) fn persist_seen_members(&mut self, ctx: &mut StepContext<'_>) {
         if self.seen.is_written() || !self.voting.is_persisted() {
             return;
@@ -206,7 +208,7 @@ impl RaftCore {
             ..
         } = ready;
         if must_sync {
-            // A new commit index alone is written with the next write; the ledger knows it too.
+            // A change of only the commit index is deferred to the next write, since the ledger also records it.
             let members = snapshot.as_ref().map(|snapshot| MembersAt {
                 index: snapshot.index,
                 voters: snapshot.voters.clone(),
@@ -230,7 +232,7 @@ impl RaftCore {
         self.release(ctx);
     }
 
-    /// The writes through `number` are durable.
+    /// Handles completion of all log writes through `number`.
     pub(super) fn persisted(&mut self, number: u64, ctx: &mut StepContext<'_>) {
         self.log.note_durable(number);
         self.release(ctx);

@@ -49,7 +49,7 @@ pub(super) struct QueuedEnvelope {
 #[derive(Debug, Default)]
 pub(super) struct Leadership {
     leading: Option<LeaderState>,
-    /// Transfers under this config for an envelope that changes this member.
+    /// Number of leadership transfers under the current config for an envelope that changes this member.
     transfers: u32,
     /// Batch timers armed so far.
     timers: u64,
@@ -94,8 +94,8 @@ impl LeaderState {
         }
     }
 
-    /// Accepts numbers once and in order. An empty envelope skips all numbers through its own. A sender with an
-    /// outdated id was removed and added again: it forwards its envelopes again once it has the blocks that it missed.
+    /// Accepts each number once, in order. An empty envelope skips all numbers up to and including its own. A sender
+    /// with an outdated id was removed and re-added; it retransmits after catching up.
     fn takes(&mut self, from: ConsenterId, mark: ForwardMark, is_empty: bool) -> bool {
         let key = (from, mark.incarnation);
         let runs = self.taken.range((from, 0)..=(from, u64::MAX)).count();
@@ -269,7 +269,7 @@ impl Proposer<'_> {
         }
     }
 
-    /// The next single change of raft's voters towards the current config.
+    /// Returns the next single voter change needed to match the current config.
     fn next_change(&self) -> Option<VoterChange> {
         match self.node.missing {
             Some(gone) => Some(VoterChange::Remove(gone)),
@@ -336,7 +336,7 @@ impl Proposer<'_> {
     fn drop_queued(&mut self, queued: &QueuedEnvelope, reason: String, ctx: &mut StepContext<'_>) {
         if let Some(waiting) = queued.own.and_then(|place| self.pending.remove(place)) {
             self.pending.drop_all(&[waiting.ticket], reason, ctx);
-        } // else its owner revalidates it too
+        } // otherwise the envelope's owner revalidates it too
     }
 
     /// Returns false if the queue must wait for another leader.

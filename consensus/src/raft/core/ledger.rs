@@ -79,13 +79,13 @@ impl RaftCore {
         self.set_peers(ctx);
     }
 
-    /// A block of normal envelopes is durable.
+    /// Handles a durable block of normal envelopes.
     pub(super) fn written(&mut self, number: BlockNumber, ctx: &mut StepContext<'_>) {
         let open = self.apply.close(number, false);
         self.closed(open, ctx);
     }
 
-    /// A config block is durable and its config is applied.
+    /// Handles a durable config block whose config has been applied.
     pub(super) fn config_applied(
         &mut self,
         number: BlockNumber,
@@ -98,7 +98,7 @@ impl RaftCore {
         self.leave_if_replaced(config, ctx);
     }
 
-    /// A config block is durable that changes the consensus type.
+    /// Handles a durable config block that changes the consensus type.
     pub(super) fn type_changed(&mut self, number: BlockNumber, kind: String, ctx: &mut StepContext<'_>) {
         let open = self.apply.close_config(number, &mut self.members);
         self.members.leave_raft();
@@ -120,7 +120,7 @@ impl RaftCore {
         }
     }
 
-    /// The log is ahead of the ledger again, so fetched blocks need no record any more.
+    /// Clears the record of fetched blocks, since the log is ahead of the ledger again.
     fn note_written(&mut self, ctx: &mut StepContext<'_>) {
         if self.voting.identity().pulled == 0 {
             return;
@@ -155,7 +155,7 @@ impl RaftCore {
         self.pull(through, ctx);
     }
 
-    /// The ledger has reached the snapshot.
+    /// Finishes applying a snapshot once the ledger has reached it.
     fn finish_snapshot(&mut self, snapshot: &Checkpoint, ctx: &mut StepContext<'_>) {
         self.apply.jump_to(snapshot);
         self.node.missing = None;
@@ -163,21 +163,21 @@ impl RaftCore {
         self.set_peers(ctx);
     }
 
-    /// Another orderer has block `number`: schedules fetching it if the ledger lacks it.
+    /// Schedules fetching up to block `number`, which another orderer has, if it is missing from the ledger.
     pub(super) fn fetch_blocks_through(&mut self, number: BlockNumber, ctx: &mut StepContext<'_>) {
         // While it is unknown whether the channel was recreated, these may be blocks of another chain.
         if number <= self.apply.tip().number || self.voting.status() == VotingStatus::CheckingIfRemoved {
             return;
         }
         if self.voting.has_log_of_later_id() && self.log.is_foreign() {
-            // A write would replace that log. A follower fetches the blocks without one.
+            // A write would replace that log. A follower fetches the blocks without writing to it.
             return self.leave(ctx);
         }
         self.voting.join_existing(ctx);
         self.apply.set_behind(number);
     }
 
-    /// Fetches blocks that others are known to have, once no write is open.
+    /// Fetches blocks that other orderers are known to have, once no write is in flight.
     fn pull_behind(&mut self, ctx: &mut StepContext<'_>) {
         if let Some(through) = self.apply.take_behind() {
             self.pull(through, ctx);
@@ -202,9 +202,9 @@ impl RaftCore {
         self.apply.catch_up.start(through, ctx);
     }
 
-    /// The first fetched block that may contain envelopes of this node. A snapshot may replace the entries of these
-    /// blocks, so the driver reports all from there on as [`Event::Pulled`](super::Event::Pulled), before it reports
-    /// the end.
+    /// Returns the first fetched block that may contain this node's envelopes. A snapshot may replace the entries of
+    /// these blocks, so the driver reports each block from there on as [`Event::Pulled`](super::Event::Pulled) before
+    /// it reports completion.
     pub fn unseen_from(&self) -> Option<BlockNumber> {
         let has_forwarded = self.pending.has_forwarded();
         has_forwarded.then(|| BlockNumber(self.apply.seen().0 + 1))
@@ -229,7 +229,7 @@ impl RaftCore {
     /// Handles the end of fetching.
     pub(super) fn caught_up(&mut self, tip: &Tip, config: &ConfigInForce, ctx: &mut StepContext<'_>) {
         if !self.apply.catch_up.finish() {
-            return; // not asked for
+            return; // no fetch was requested
         }
         if self.eviction.is_evicted() {
             ctx.notice(Notice::PulledToEviction);
@@ -247,14 +247,14 @@ impl RaftCore {
         self.persist(write, ctx);
         self.adopt(config, ctx);
         if let Some(snapshot) = self.apply.catch_up.take_snapshot() {
-            // Forwarded envelopes that are not in these blocks are in a later one, or in none.
+            // Forwarded envelopes missing from these blocks are either in a later block or were never ordered.
             self.apply.set_seen(tip.number);
             self.finish_snapshot(&snapshot, ctx);
         }
         self.node.applied_to(self.apply.index());
         self.apply.update_snapshot(&mut self.node);
         if config.lists_this_node && !view!(self).is_listed() {
-            return self.leave(ctx); // it was removed and added again, and restarts with its new id
+            return self.leave(ctx); // this node was removed and re-added, and restarts with its new id
         }
         self.leave_if_replaced(config, ctx);
     }

@@ -25,7 +25,7 @@ pub(super) struct Membership {
     /// In the same order.
     ids: Vec<ConsenterId>,
     next_id: u64,
-    /// From the newest block.
+    /// Raft index recorded in the newest block.
     raft_index: u64,
     /// False once the channel has moved to another consensus type.
     is_raft: bool,
@@ -92,7 +92,7 @@ impl Membership {
         self.consenters = new.to_vec();
     }
 
-    /// From the newest block.
+    /// Returns the raft index recorded in the newest block.
     pub(super) fn raft_index(&self) -> u64 {
         self.raft_index
     }
@@ -102,12 +102,12 @@ impl Membership {
         self.next_id > self.ids.len() as u64 + 1
     }
 
-    /// A member of the config.
+    /// Returns the member with this id.
     pub(super) fn get(&self, id: ConsenterId) -> Option<Member> {
         self.iter().find(|member| member.id == id)
     }
 
-    /// For operators: its address if it is in the config, and its id.
+    /// Returns a display name: the member's id and, if it is in the config, its address.
     pub(super) fn name(&self, id: ConsenterId) -> String {
         match self.get(id) {
             Some(member) => format!("{} (member {id})", member.address()),
@@ -120,7 +120,7 @@ impl Membership {
         self.is_raft
     }
 
-    /// The current config has another consensus type.
+    /// Records that the channel has changed to another consensus type.
     pub(super) fn leave_raft(&mut self) {
         self.is_raft = false;
     }
@@ -157,7 +157,7 @@ impl Membership {
         add.or(gone.copied().map(VoterChange::Remove))
     }
 
-    /// In the order of the config.
+    /// Returns the member ids in config order.
     pub(super) fn ids(&self) -> &[ConsenterId] {
         &self.ids
     }

@@ -230,7 +230,7 @@ impl RaftCore {
             // The messages sent below carry the seen members, so these are written first.
             self.persist_seen_members(ctx);
             if !self.node.has_ready() {
-                // Nothing is in flight now that a shutdown would wait for.
+                // Nothing is in flight, so a pending shutdown can complete.
                 self.end_if_finished(ctx);
                 break;
             }
@@ -275,7 +275,8 @@ impl RaftCore {
         self.pending.expire(view!(self), ctx);
     }
 
-    /// Whether to campaign before the election timeout. The first leader of a new channel does every two heartbeats.
+    /// Returns whether to campaign before the election timeout. The first leader of a new channel campaigns every two
+    /// heartbeats.
     fn is_campaign_due(&self) -> bool {
         if self.voting.is_first_leader() {
             return self.clock.now.is_multiple_of(2 * self.clock.heartbeat);
@@ -303,7 +304,7 @@ impl RaftCore {
 
     fn lead(&mut self, ctx: &mut StepContext<'_>) {
         if self.leadership.become_ready(view!(self), ctx) {
-            // Before any block: ids assigned from now on are new.
+            // Must precede any block, so that ids assigned from now on count as new.
             self.seen.mark_later_ids_new(view!(self));
         }
         let mut proposer = Proposer {
@@ -362,7 +363,7 @@ impl RaftCore {
     }
 
     /// Drops a voter that the config has removed but raft has not, if no leader can be elected: that member may have
-    /// stopped already. The committed config block stands for the missing change (ADR 017), which the next leader
+    /// stopped already. The committed config block substitutes for the missing change (ADR 017), which the next leader
     /// proposes first.
     fn drop_removed_voter(&mut self, ctx: &mut StepContext<'_>) {
         let members = self.members.ids();
@@ -382,7 +383,7 @@ impl RaftCore {
         }
     }
 
-    /// Ends the chain if an invariant is violated.
+    /// Stops the chain if an invariant is violated.
     fn check_invariants(&mut self, ctx: &mut StepContext<'_>) {
         let observed = ObservedState {
             hard_state: self.node.hard_state(),

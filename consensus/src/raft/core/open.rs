@@ -1,13 +1,13 @@
 //! Startup of a core: with the log of a new channel, the log on disk, or none.
 //!
-//! | found | start |
+//! | log on disk | behaviour |
 //! |---|---|
-//! | a log under this id | continues it. The log is lost if it is behind the ledger, unless blocks were fetched from other orderers |
+//! | a log with this id | resumes it. The log is lost if it lags the ledger, unless blocks were fetched from other orderers |
 //! | none, genesis block | checks whether the channel is new everywhere, and does not participate until then |
 //! | none, more blocks or a leader | receives entries. Votes once it has the leader's log, or before if it is known to be new (`seen_members`) |
-//! | one from before the channel was removed here | checks whether the others still have the channel (`rejoin`) |
+//! | a log from before the channel was removed from this node | checks whether the other members still have the channel (`rejoin`) |
 //!
-//! A log of a former id does not count. Source: `docs/spec/wire.md` §12, ADR 017, ADR 019.
+//! A log with a former id is ignored. Source: `docs/spec/wire.md` §12, ADR 017, ADR 019.
 
 use bytes::Bytes;
 use protos::block::data_hash;
@@ -106,7 +106,7 @@ fn begin_here(start: &Start, settings: &Settings) -> Result<InitialState, OpenEr
     }
 }
 
-/// Starts without a log. The first write replaces what is on disk.
+/// Starts without a log. The first write replaces any log on disk.
 fn fresh(
     start: &Start,
     settings: &Settings,
@@ -150,7 +150,7 @@ impl RaftCore {
         apply.resume(initial.applied, initial.block, initial.item);
         let was_retired = start.log.retired.is_some();
         let left = start.log.saved.clone();
-        // Envelopes saved in an old copy of the log were ordered since.
+        // Envelopes saved in an old copy of the log have since been ordered.
         let is_copied = start.log.identity.as_ref().is_some_and(Identity::is_copied);
         let (is_other_id, is_lost) = (initial.is_foreign, is_copied || initial.lost.is_some());
         let voting = VotingState::new(initial.status, initial.identity, &start);
@@ -208,7 +208,7 @@ impl RaftCore {
         Ok((core, actions))
     }
 
-    /// The first actions of a core.
+    /// Emits the initial actions.
     fn begin_actions(&mut self, lost: Option<String>, ctx: &mut StepContext<'_>) {
         self.set_peers(ctx);
         let voters = self.node.voters().to_vec();
@@ -281,7 +281,7 @@ impl RaftCore {
         self.members.ids().get(at).copied().unwrap_or(self.node.id())
     }
 
-    /// Another orderer has blocks: of this node's former chain if `is_known`.
+    /// Handles a report that another orderer has blocks. `is_known` is true if they belong to this node's former chain.
     pub(super) fn channel_exists(&mut self, is_known: bool, ctx: &mut StepContext<'_>) {
         let Some(start) = self.voting.take_rejoin() else {
             return self.voting.join_existing(ctx);
@@ -355,12 +355,13 @@ impl RaftCore {
         let number = self.persist(clear_saved(), ctx);
         self.forwarding.hold_until(number);
         if self.apply.seen() < tip {
-            self.pull(tip, ctx); // the blocks are in the ledger, and are searched on the way
+            self.pull(tip, ctx); // the blocks are already in the ledger; the fetch only searches them
         }
     }
 
-    /// Restores envelopes saved under another raft id. Numbering starts again, since the leader does not know this id.
-    /// Envelopes forwarded under the old id are in a block up to the one that added this node again, or in none.
+    /// Restores envelopes saved under another raft id. Numbering restarts, since the leader has no state for the new
+    /// id. Envelopes forwarded under the old id were ordered either before the block that re-added this node, or not at
+    /// all.
     fn restore_under_new_id(&mut self, left: SavedEnvelopes, ctx: &mut StepContext<'_>) {
         let waiting = left
             .envelopes

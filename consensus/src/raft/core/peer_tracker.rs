@@ -21,10 +21,10 @@ pub(super) struct PeerTracker {
     old_until: u64,
     /// Tick of the last message from each member.
     last_seen: BTreeMap<ConsenterId, u64>,
-    /// The last announced leader, and since which tick.
+    /// The last announced leader, and the tick at which it changed.
     leader: Option<ConsenterId>,
     leader_since: u64,
-    /// This member lost its quorum as leader, and there was no leader since.
+    /// This member lost its quorum as leader, and no leader has been elected since.
     has_lost_quorum: bool,
     /// Tick of the last vote request without a leader, and whether the request identified new members.
     asked_at: Option<u64>,
@@ -164,7 +164,7 @@ impl PeerTracker {
         }
     }
 
-    /// Why there is no leader, and whether that is known to be the lack of a quorum.
+    /// Returns why there is no leader, and whether the quorum is known to be lost.
     pub(super) fn no_leader_reason(&self, view: View<'_>) -> (String, bool) {
         let members = view.members.ids().len();
         let answering = self.answering(view);
@@ -172,14 +172,14 @@ impl PeerTracker {
         if answering < quorum {
             let waited = self.leaderless_for(view.clock.now);
             let is_known = self.has_lost_quorum || waited >= 2 * view.clock.election;
-            let reason = format!("{answering} of {members} consenters answer, {quorum} are needed");
+            let reason = format!("{answering} of {members} consenters are responding, {quorum} are needed");
             return (reason, is_known);
         }
-        ("an election is under way".to_owned(), false)
+        ("an election is in progress".to_owned(), false)
     }
 
-    /// Whether vote requests tell new members that they are new. Only if too few others responded to the last request:
-    /// members that were down may not know all that participated since.
+    /// Returns whether vote requests should identify new members. They do so only if too few other members responded to
+    /// the last request, because a member that was down may have an incomplete list of participants.
     pub(super) fn needs_new_members(&mut self, view: View<'_>, seen: &SeenMembers) -> bool {
         let now = view.clock.now;
         if self.asked_at != Some(now) {
@@ -189,8 +189,8 @@ impl PeerTracker {
         self.needs_new_members
     }
 
-    /// Whether less than a majority of raft's voters has participated and responded since then. These may be more than
-    /// the config's members while one is being removed.
+    /// Returns whether less than a majority of raft's voters are past participants that have responded after tick
+    /// `since`. Voters may outnumber the config's members during a removal.
     fn lacks_responses(&self, view: View<'_>, seen: &SeenMembers, since: u64) -> bool {
         let own = view.node.id();
         let answers =

@@ -27,7 +27,7 @@ pub(super) type Arrival = u64;
 
 #[derive(Clone, Debug)]
 pub(super) struct PendingEnvelope {
-    /// None if an earlier run accepted it, or a client of another node sent it.
+    /// `None` if the envelope was accepted by an earlier run or by another node.
     pub(super) ticket: Option<TicketId>,
     pub(super) envelope: Envelope,
     pub(super) kind: SubmissionKind,
@@ -40,7 +40,7 @@ pub(super) struct PendingEnvelope {
     key: EnvelopeKey,
 }
 
-/// Finds an envelope in a block.
+/// Key for matching an envelope against block entries.
 #[derive(Clone, Debug)]
 struct EnvelopeKey {
     hash: u64,
@@ -57,7 +57,7 @@ pub(super) struct PendingQueue {
     hasher: FixedState,
     /// Position from which envelopes must be revalidated.
     recheck_from: Option<Arrival>,
-    /// Number dropped since the start because of config changes.
+    /// Number of envelopes dropped since startup because of config changes.
     dropped: u64,
 }
 
@@ -369,7 +369,7 @@ impl PendingQueue {
         self.drop_all(&others, reason, ctx);
     }
 
-    /// Resolves all pending envelopes when the chain ends.
+    /// Resolves all pending envelopes when the chain stops.
     pub(super) fn fail_all(&mut self, reason: &str, ctx: &mut StepContext<'_>) {
         let all = self.take_all();
         ctx.notice_given_up(all.len(), reason);

@@ -9,13 +9,13 @@ use super::context::{StepContext, View};
 
 /// Maximum number of rejections logged per tick.
 const NOTICES_MAX: u32 = 4;
-/// Shortest time between two warnings about rejections. A refused leader sends several messages a second.
+/// Minimum interval between warnings about rejections. A rejected leader sends several messages per second.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     count: u64,
-    /// Since the last tick.
+    /// Rejections since the last tick.
     lately: u32,
     /// Tick of the last warning.
     warned_at: Option<u64>,

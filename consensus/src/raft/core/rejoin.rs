@@ -1,6 +1,6 @@
 //! Rejoining a channel that was removed from this node and joined again with the same genesis block.
 //!
-//! Its log was kept, without applied entries; its ledger is new. What to do depends on the other members:
+//! The log was kept, without applied entries, and the ledger is new. The behaviour depends on the other members:
 //!
 //! | the others | this member |
 //! |---|---|
@@ -9,7 +9,7 @@
 //! | created another chain from the same genesis block | drops the log, keeps term and vote, and starts as a new member |
 //! | do not all respond | waits, since either choice could be wrong |
 //!
-//! Until then it sends no messages (ADR 019).
+//! The member sends no messages until the case is determined (ADR 019).
 
 use crate::wal::HardState;
 
@@ -33,7 +33,7 @@ pub(super) fn match_log(start: &super::Start) -> LogMatch {
     match (retired.first, origin.first) {
         (Some(was), Some(is)) if was != is => LogMatch::OtherChain,
         (Some(_), None) => LogMatch::Unknown,
-        // No block was written before that could be missing now.
+        // The old ledger had no blocks that could now be missing.
         (None, _) | (Some(_), Some(_)) => LogMatch::SameChain,
     }
 }

@@ -78,7 +78,8 @@ pub(super) fn resume(
     Ok(initial)
 }
 
-/// The blocks up to `newest`, the one at `applied`, if the ledger lacks some: it was removed, or has lost its end.
+/// Returns a snapshot to fetch the blocks up to `newest` (the block at `applied`) if the ledger lacks any because it
+/// was removed or truncated.
 fn missing_blocks(
     newest: Option<Bytes>,
     applied: LogPosition,
@@ -114,7 +115,7 @@ fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
     newest.or_else(|| Some(log.checkpoint.as_ref()?.block.clone()))
 }
 
-/// The base of the window and its entries. An error if some are missing.
+/// Returns the base of the window and its entries, or an error if entries are missing.
 fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), LogLoss> {
     let checkpoint = log.checkpoint.as_ref();
     let covered = checkpoint.map_or(0, |checkpoint| checkpoint.index);
@@ -168,7 +169,7 @@ fn number_at(entries: &[LogEntry], otherwise: u64) -> u64 {
     of_first.or(next).unwrap_or(otherwise)
 }
 
-/// Why part of the log is lost, if it is.
+/// Returns the reason if part of the log is lost.
 pub(in crate::raft) fn find_loss(log: &LogState, identity: &Identity, tip: &Tip) -> Option<String> {
     let (base, entries) = match layout(log) {
         Ok(layout) => layout,

@@ -21,7 +21,7 @@ use crate::wal::{LogState, TakenPart};
 /// Maximum number of stored ids. Above this, tracking restarts.
 const IDS_MAX: usize = 256;
 
-/// Members that have participated, as far as known.
+/// Members known to have participated.
 #[derive(Debug, Default)]
 pub(super) struct SeenMembers {
     taken_part: TakenPart,
@@ -92,8 +92,9 @@ impl SeenMembers {
         self.is_written
     }
 
-    /// Records senders of raft messages. Pre-vote responses do not count: new members send them too while the number of
-    /// members is even. The sender's own list counts if it leads, or if this member cannot vote yet.
+    /// Records senders of raft messages. Pre-vote responses are ignored, since new members also send them while the
+    /// member count is even. The sender's list is merged if the sender is the leader, or if this member cannot vote
+    /// yet.
     pub(super) fn update(
         &mut self,
         view: View<'_>,

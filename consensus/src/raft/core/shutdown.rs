@@ -48,7 +48,7 @@ impl RaftCore {
         }
     }
 
-    /// Stops the core once nothing is pending and another member leads, or none can.
+    /// Stops the core once nothing is pending and leadership has been transferred or cannot be.
     pub(super) fn end_if_finished(&mut self, ctx: &mut StepContext<'_>) {
         if self.state != RunState::Halting {
             return;
@@ -131,8 +131,8 @@ impl RaftCore {
         ctx.push(Action::End(ended));
     }
 
-    /// The last write, after [`Action::End`], for the next run or a follower. `rest` was accepted and never submitted
-    /// to the core.
+    /// Returns the final write after [`Action::End`], for the next run or a follower. `rest` contains envelopes that
+    /// were accepted but never submitted to the core.
     pub fn last_write(&self, rest: Vec<Submission>) -> Option<LogWrite> {
         let RunState::Ended(ended) = &self.state else {
             return None; // the state of the ledger is unknown

@@ -24,7 +24,7 @@ pub enum Intake {
     Paused,
     NoLeader {
         reason: String,
-        /// There is no quorum, so waiting is of little use.
+        /// The quorum is lost, so waiting is unlikely to help.
         known_lost: bool,
     },
 }
@@ -55,7 +55,7 @@ impl RaftCore {
         }
     }
 
-    /// True while this member leads.
+    /// Returns true if this member is the leader.
     pub fn leads(&self) -> bool {
         self.leadership.leads()
     }
@@ -155,15 +155,15 @@ impl RaftCore {
                 "waiting for a majority of the consenters before the first election"
             }
             VotingStatus::CheckingIfRemoved => {
-                "this node removed the channel earlier: it takes part again once another consenter has the blocks \
-                 that it knew, or all the others answer that they have none"
+                "this node removed the channel earlier: it rejoins once another consenter has its former \
+                 blocks, or all other consenters report that they have no blocks"
             }
             VotingStatus::WithoutLog => {
-                "the channel has blocks, but this member has no log: it takes part as soon as there is a leader"
+                "the channel has blocks, but this member has no log: it will participate as soon as there is a leader"
             }
             VotingStatus::CommitUnknown if is_led => {
-                "this member started without a log and cannot be elected yet: with the next block the leader reports \
-                 which entries it needs"
+                "this member started without a log and cannot be elected yet: the leader will report the \
+                 required entries with the next block"
             }
             VotingStatus::CommitUnknown => "this member started without a log and is waiting for a leader",
             VotingStatus::CatchingUp(index) => {

@@ -62,7 +62,7 @@ impl ApplyState {
             check_passed(self.passed, self.tip, &header, hash).map_err(|reason| failed(number.0, reason))?;
             self.passed = Some(link);
             self.pass(entry.index, entry.term);
-            self.durable_block = entry.data.clone(); // no write is open, since the ledger was ahead
+            self.durable_block = entry.data.clone(); // no write is in flight, since the ledger was ahead
             ctx.resolve(tickets, Ok(number));
             return Ok(());
         }
@@ -117,8 +117,8 @@ impl ApplyState {
         node.window_mut().set_applied(index, term, block);
     }
 
-    /// Finds envelopes of this node in a block. Each block is searched once, since an equal envelope that is forwarded
-    /// later is in another one.
+    /// Finds this node's envelopes in a block. Each block is searched only once, because an identical envelope that is
+    /// forwarded later belongs to a later block.
     pub(in crate::raft::core) fn match_block(
         &mut self,
         pending: &mut PendingQueue,
@@ -158,7 +158,7 @@ pub(in crate::raft::core) fn config_facts(block: &Block) -> Option<ConfigFacts> 
     }
 }
 
-/// Checks a block that the ledger already has for a fork.
+/// Checks for a fork at a block that is already in the ledger.
 fn check_passed(passed: Option<Link>, tip: Link, header: &BlockHeader, hash: Hash) -> Result<(), EntryError> {
     if header.number == tip.number.0 && hash != tip.hash {
         let (log, ledger) = (hash, tip.hash);

@@ -1,5 +1,5 @@
-//! Turns committed entries into blocks in the ledger: in order, once, and never before the config they need is in
-//! force.
+//! Writes committed entries to the ledger as blocks: in order, exactly once, and only after the config they depend on
+//! is applied.
 //!
 //! ```text
 //! committed ─> queue ─> asked for (position, tip) ─> Written, ConfigApplied ─> durable
@@ -8,7 +8,7 @@
 //!                └ a block the ledger has: its hash is compared, and it is passed over
 //! ```
 //!
-//! This file has the state, `entries` the handling of one block.
+//! This file defines the state; `entries` handles individual blocks.
 
 use std::collections::VecDeque;
 
@@ -31,11 +31,11 @@ pub(super) use entries::config_facts;
 const WRITES_OPEN_MAX: usize = 64;
 /// Maximum bytes in in-flight writes. One write is always allowed.
 const BYTES_OPEN_MAX: usize = 16 << 20;
-/// Bytes committed but not durable here at which a leader stops proposing.
+/// Backlog (committed bytes not yet durable locally) at which a leader stops proposing.
 const BACKLOG_LEADER_MAX: usize = 32 << 20;
-/// The same for a single member: more would only wait for open writes.
+/// Backlog limit for a single-member cluster. Additional blocks would only queue behind in-flight writes.
 const BACKLOG_ALONE_MAX: usize = BYTES_OPEN_MAX;
-/// Bytes committed but not durable here at which appends are dropped. The leader sends them again.
+/// Backlog at which incoming appends are dropped. The leader retransmits them.
 pub(super) const BACKLOG_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
@@ -77,7 +77,7 @@ pub(super) struct ApplyState {
     /// Members after the config block that is being written.
     awaited: Option<Membership>,
     pub(super) catch_up: CatchUp,
-    /// A block that others have, to be fetched once no write is open.
+    /// A block available from other orderers, to be fetched once no write is in flight.
     behind: Option<BlockNumber>,
     /// Index and term of the last applied entry.
     index: u64,
@@ -85,11 +85,11 @@ pub(super) struct ApplyState {
     tip: Link,
     /// The last block that was skipped because the ledger had it.
     passed: Option<Link>,
-    /// Blocks up to this one were searched for own envelopes.
+    /// The last block that was searched for this node's envelopes.
     seen: BlockNumber,
     /// Index and term of the last entry whose block is durable.
     durable: (u64, u64),
-    /// The newest block at that entry, without metadata. The ledger may have later, fetched ones.
+    /// The newest block as of that entry, without metadata. The ledger may contain later blocks that were fetched.
     durable_block: Bytes,
 }
 
@@ -125,7 +125,7 @@ impl ApplyState {
         self.queue.extend(item);
     }
 
-    /// Continues after the entries of a new log. The ledger's tip stays.
+    /// Resumes after the entries of a new log. The ledger's tip is unchanged.
     pub(super) fn restart(&mut self, index: u64, term: u64) {
         (self.index, self.term) = (index, term);
         self.durable = (index, term);
@@ -158,7 +158,7 @@ impl ApplyState {
         self.backlog() >= most
     }
 
-    /// Number of blocks that are known to be committed and not durable here.
+    /// Returns the number of blocks known to be committed but not yet durable locally.
     pub(super) fn behind(&self) -> u64 {
         let queued = self.queue.iter().filter(|item| item.is_block()).count() + self.open.len();
         let snapshot = self.catch_up.snapshot().map(|checkpoint| checkpoint.block_number);
@@ -168,7 +168,7 @@ impl ApplyState {
         (queued as u64).max(pulled)
     }
 
-    /// True while there are committed blocks that are not durable here.
+    /// Returns true if any committed block is not yet durable locally.
     pub(super) fn has_more_blocks(&self) -> bool {
         !self.open.is_empty() || self.queue.iter().any(ApplyItem::is_block)
     }
@@ -219,7 +219,7 @@ impl ApplyState {
         self.behind = Some(through);
     }
 
-    /// The newest block that others have and the ledger lacks, once no write is open.
+    /// Takes the number of the newest block to fetch, once no write is in flight.
     pub(super) fn take_behind(&mut self) -> Option<BlockNumber> {
         if !self.open.is_empty() || self.is_held() {
             return None;
@@ -236,7 +236,7 @@ impl ApplyState {
         self.passed = None;
     }
 
-    /// The last block that was searched for own envelopes.
+    /// Returns the last block that was searched for this node's envelopes.
     pub(super) fn seen(&self) -> BlockNumber {
         self.seen
     }
@@ -283,12 +283,12 @@ impl ApplyState {
         }
     }
 
-    /// Removes the oldest open write, which is durable.
+    /// Removes the oldest in-flight write after it has become durable.
     pub(super) fn close(&mut self, number: BlockNumber, is_config: bool) -> OpenWrite {
         let open = self.open.pop_front();
         let awaits = self.open.is_empty() && self.awaited.is_some();
         let Some(open) = open.filter(|open| open.number == number && awaits == is_config) else {
-            unreachable!("block {} was reported, and another is awaited", number.0);
+            unreachable!("unexpected write completion for block {}", number.0);
         };
         self.open_bytes -= open.entry.len();
         self.durable = if self.open.is_empty() {
@@ -300,7 +300,7 @@ impl ApplyState {
         open
     }
 
-    /// Removes the open write of a config block, and updates `members` to that config.
+    /// Removes the in-flight write of a config block, and updates `members` to that config.
     pub(super) fn close_config(&mut self, number: BlockNumber, members: &mut Membership) -> OpenWrite {
         let open = self.close(number, true);
         if let Some(awaited) = self.awaited.take() {
@@ -309,7 +309,7 @@ impl ApplyState {
         open
     }
 
-    /// Drops all open writes. Returns their tickets.
+    /// Drops all in-flight writes and returns their tickets.
     pub(super) fn abandon(&mut self) -> Vec<TicketId> {
         self.open.drain(..).flat_map(|open| open.tickets).collect()
     }

@@ -1,4 +1,5 @@
-//! Forwards this node's envelopes to the leader: once in each term, in order, and again if they may be lost.
+//! Forwards this node's envelopes to the leader in order, once per term, and retransmits them if they may have been
+//! lost.
 //!
 //! Envelopes forwarded to an earlier leader are forwarded again once the first entry of the new term is applied: blocks
 //! of the earlier leader precede it. Within a term they are numbered, so that the leader deduplicates them. Other
@@ -25,14 +26,14 @@ const SENT_BYTES_MAX: usize = 32 << 20;
 pub(super) struct ForwardQueue {
     /// Unique for each run of the chain.
     incarnation: u64,
-    /// Number of the write that removes the saved envelopes of the previous run from the log. None once a leader was
-    /// found for them.
+    /// Number of the write that removes the previous run's saved envelopes from the log. `None` once they have a
+    /// leader.
     left: Option<u64>,
     term: u64,
     /// The next envelope to forward.
     next: Arrival,
     numbers: u64,
-    /// From the first one that was not seen in a block.
+    /// Forwarded envelopes, starting at the first that has not been seen in a block.
     sent: VecDeque<ForwardedEnvelope>,
     sent_bytes: usize,
     /// Number of envelopes in `sent` that were seen in a block.
@@ -136,8 +137,8 @@ impl ForwardQueue {
         actions
     }
 
-    /// An envelope seen in a block may be an equal one of another node. This message tells the leader to skip its
-    /// number.
+    /// Builds a message that makes the leader skip the numbers of envelopes seen in a block, since the match may have
+    /// been an identical envelope from another node.
     fn skip_seen(&self, own: ConsenterId, leader: ConsenterId) -> Option<Action> {
         let first = self.sent.front()?;
         let number = first.number.checked_sub(1).filter(|number| *number > 0)?;
@@ -152,8 +153,8 @@ impl ForwardQueue {
         Some(self.submit(own, leader, &skipped))
     }
 
-    /// Drops envelopes that the leader must have received: those seen in a block, and, since it accepts them in order,
-    /// expired ones before these. Others keep their number, since a gap would block all that follow.
+    /// Drops envelopes that the leader must have received: envelopes seen in a block and, since the leader accepts them
+    /// in order, earlier expired envelopes. The rest keep their numbers, since a gap would block all later envelopes.
     fn forget_seen(&mut self, pending: &PendingQueue, resend_ticks: u64) {
         let is_given_up = |all: &Self, sent: &ForwardedEnvelope| {
             pending.get(sent.place).is_none() || all.sent_bytes >= SENT_BYTES_MAX
@@ -259,7 +260,7 @@ impl ForwardQueue {
         self.push(sent);
     }
 
-    /// Retransmits after a new stream to a peer.
+    /// Retransmits after a stream to a peer is opened.
     pub(super) fn stream_opened(
         &mut self,
         view: View<'_>,

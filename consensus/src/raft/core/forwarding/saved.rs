@@ -18,7 +18,7 @@ use crate::raft::core::pending::{Arrival, PendingQueue};
 use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
 
 impl ForwardQueue {
-    /// The record of pending envelopes; none if there are none.
+    /// Returns the log write that saves pending envelopes, or `None` if nothing is pending.
     pub(in crate::raft::core) fn save(
         &self,
         view: View<'_>,
@@ -101,7 +101,8 @@ impl ForwardQueue {
         }
     }
 
-    /// Gives up forwarded envelopes if blocks before the fetched block `number` were pruned before they were searched.
+    /// Abandons forwarded envelopes if blocks preceding the fetched block `number` were pruned before they could be
+    /// searched.
     pub(in crate::raft::core) fn give_up_unsearched(
         &mut self,
         view: View<'_>,

@@ -52,7 +52,7 @@ impl World {
         ticket
     }
 
-    /// Submits an envelope of that many bytes and lets it be ordered.
+    /// Submits an envelope of the given size and waits for it to be ordered.
     pub(super) fn order_large(&mut self, id: u64, name: &str, bytes: usize) {
         let sequence = self.nodes[&id].config.sequence.0;
         self.submit_as(id, normal(name, bytes, sequence));
@@ -98,7 +98,7 @@ impl World {
         self.nodes[&id].ledger.last().unwrap().1.clone()
     }
 
-    /// All ledgers are prefixes of the longest, and each links.
+    /// Asserts that every ledger is a hash-linked prefix of the longest.
     pub(super) fn assert_no_fork(&self) {
         let longest = self.nodes.values().max_by_key(|node| node.ledger.len()).unwrap();
         for node in self.nodes.values() {

@@ -162,7 +162,7 @@ impl World {
         true
     }
 
-    /// One write of the log becomes durable.
+    /// Completes one log write.
     pub(super) fn sync(&mut self, id: u64) -> bool {
         let node = self.nodes.get_mut(&id).unwrap();
         if node.is_log_slow {
@@ -176,7 +176,7 @@ impl World {
         true
     }
 
-    /// One write of the ledger becomes durable.
+    /// Completes one ledger write.
     pub(super) fn write(&mut self, id: u64) -> bool {
         let node = self.nodes.get_mut(&id).unwrap();
         if node.is_ledger_slow {
@@ -241,7 +241,7 @@ impl World {
         true
     }
 
-    /// One message arrives, or is lost.
+    /// Delivers or drops one message.
     pub(super) fn deliver(&mut self) -> bool {
         let Some((from, to, _, message)) = self.wire.pop_front() else {
             return false;

@@ -29,7 +29,7 @@ fn single_member_leads_immediately_after_restart() {
 }
 
 #[test]
-fn the_first_leader_of_a_channel_follows_from_its_name() {
+fn first_leader_is_derived_from_channel_name() {
     assert_eq!(open::first_leader("testchannel", 3) + 1, 2);
     assert_eq!(open::first_leader("testchannel", 4) + 1, 1);
     let mut world = World::of(&[1, 2, 3]);
@@ -99,7 +99,7 @@ fn leader_without_majority_steps_down_and_logs_it() {
 }
 
 #[test]
-fn followers_learn_who_is_active() {
+fn followers_receive_active_member_list() {
     let mut world = World::running(&[1, 2, 3]);
     world.tick(ELECTION);
     let leader = world.leader().unwrap();
@@ -116,7 +116,7 @@ fn followers_learn_who_is_active() {
 }
 
 #[test]
-fn a_member_that_was_removed_does_not_count_as_active() {
+fn removed_member_is_not_counted_as_active() {
     let mut world = World::running(&[1, 2, 3]);
     world.tick(ELECTION);
     let (leader, gone) = (world.leader().unwrap(), world.follower());
@@ -172,7 +172,7 @@ fn halting_member_of_two_votes_for_the_other() {
 }
 
 #[test]
-fn a_caller_learns_that_the_first_election_waits_for_a_majority() {
+fn intake_reports_waiting_for_majority_before_first_election() {
     let mut world = World::of(&[1, 2, 3]);
     world.start(1).unwrap();
     let Intake::NoLeader { reason, .. } = world.core(1).intake() else {

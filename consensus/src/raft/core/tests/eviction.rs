@@ -3,7 +3,8 @@
 use super::*;
 use crate::raft::core::eviction::Eviction;
 
-/// Seconds without a leader at which a member asks for the newest config, within a minute of ticks of half a second.
+/// Returns the times, in seconds, at which a leaderless member fetches the newest config during one minute of 500 ms
+/// ticks.
 fn asks(after: u64, election_timeout: u64) -> Vec<u64> {
     let mut leaving = Eviction::new(2 * after, 2 * election_timeout);
     let ticks = 1..=120;
@@ -12,7 +13,7 @@ fn asks(after: u64, election_timeout: u64) -> Vec<u64> {
 }
 
 #[test]
-fn a_member_asks_for_votes_before_it_suspects_that_it_was_removed() {
+fn member_requests_votes_before_suspecting_eviction() {
     assert_eq!(asks(5, 5), [10, 20, 30, 40, 50, 60]);
     assert_eq!(asks(35, 5), [35, 45, 55]);
     assert_eq!(asks(5, 1)[..3], [5, 7, 9]);

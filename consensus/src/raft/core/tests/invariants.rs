@@ -25,7 +25,7 @@ fn each_invariant_violation_is_reported() {
     for (bad, text) in [
         (observed(1, 1, 6, 3), "the term decreased from 2 to 1"),
         (observed(2, 2, 6, 3), "votes for 1 and for 2 in term 2"),
-        (observed(2, 1, 6, 1), "3 and 1 lead in term 2"),
+        (observed(2, 1, 6, 1), "both 3 and 1 are leaders in term 2"),
         (observed(2, 1, 5, 3), "the commit index decreased from 6 to 5"),
         (
             observed(2, 1, 10, 3),
