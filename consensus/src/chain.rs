@@ -187,7 +187,7 @@ pub enum ChainFailure {
     #[error("the log cannot be written: {reason}")]
     Log { reason: String },
     /// The consenter has violated an invariant: a bug.
-    #[error("consensus is broken: {reason}")]
+    #[error("consensus invariant violated: {reason}")]
     Broken {
         /// The violated invariant, with the actual values.
         reason: String,

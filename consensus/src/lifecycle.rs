@@ -7,7 +7,7 @@ use crate::chain::{ChainFailure, Ended, EnqueueError, Phase, ReceiveError};
 
 /// Client-facing reasons why a chain stopped.
 pub(crate) const NO_CONSENTER: &str = "this node is no longer a consenter of the channel";
-pub(crate) const OTHER_TYPE: &str = "the channel has another consensus type now";
+pub(crate) const OTHER_TYPE: &str = "the channel's consensus type has changed";
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum DriverExit {
@@ -124,7 +124,7 @@ pub(crate) fn panicked(task: &'static str, error: JoinError) -> ChainFailure {
 pub(crate) fn panic_text(thrown: &(dyn std::any::Any + Send)) -> &str {
     let text = thrown.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| thrown.downcast_ref::<&str>().copied());
-    text.unwrap_or("without a message")
+    text.unwrap_or("no panic message")
 }
 
 pub(crate) fn panic(task: &'static str, message: &str) -> ChainFailure {

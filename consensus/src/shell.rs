@@ -59,7 +59,7 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 
     fn transfer_leadership(&self) {}
 
-    /// Called when the driver has ended, also after a panic.
+    /// Called after the driver has exited, including after a panic.
     fn close(&self) {}
 }
 
@@ -248,7 +248,7 @@ impl<P: Protocol> Chain for ChainShell<P> {
     }
 }
 
-/// Waits for the driver, and publishes how it ended.
+/// Waits for the driver to exit, and publishes the result.
 async fn supervise<P: Protocol>(shared: Arc<SharedState<P>>, driver: JoinHandle<DriverExit>) {
     let phase = match driver.await {
         Ok(DriverExit::Ended(ended)) => {
@@ -269,7 +269,7 @@ pub(crate) fn open_core<T>(protocol: &str, open: impl FnOnce() -> T) -> Result<T
     })
 }
 
-/// For values that a panic cannot leave inconsistent.
+/// Locks a mutex, ignoring poisoning. Only for values that a panic cannot leave inconsistent.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

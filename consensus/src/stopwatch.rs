@@ -29,7 +29,7 @@ pub(crate) struct Stopwatch {
     proposed: VecDeque<ProposedBlock>,
 }
 
-/// A block that was handed to the log.
+/// A block that was submitted to the log.
 struct ProposedBlock {
     number: u64,
     at: Instant,
@@ -134,7 +134,7 @@ impl Stopwatch {
         }
     }
 
-    /// Everything up to this write is durable.
+    /// Records that all writes up to this one are durable.
     pub(crate) fn write_ended(&mut self, write: u64) {
         while let Some((_, at)) = self.writes.pop_front_if(|(number, _)| *number <= write) {
             self.meter.log_written(at.elapsed());

@@ -94,7 +94,7 @@ pub trait ConsenterSupport: Keys {
     /// Returns the consensus metadata of the current config.
     fn consensus_metadata(&self) -> Bytes;
 
-    /// A durable block; none above the tip, or if it is pruned and the archive does not have it. May block on I/O.
+    /// Returns a durable block, or `None` if it is above the tip, or pruned and not archived. May block on I/O.
     ///
     /// # Errors
     /// Returns an error message if the block cannot be read.

@@ -1,7 +1,7 @@
 //! Outcomes of submissions: a list shared by a caller and a chain.
 //!
-//! One list serves all submissions of a call, so a ticket costs no allocation of its own, and a caller that
-//! drops it leaves nothing behind.
+//! One list serves all submissions of a call, so a ticket needs no allocation of its own, and dropping a ticket leaks
+//! nothing.
 
 use std::ops::Range;
 use std::pin::Pin;

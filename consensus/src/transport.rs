@@ -52,7 +52,7 @@ impl ClusterMessage {
     }
 }
 
-/// Numbers the envelopes that one run of a sender's chain hands to the leader of one term.
+/// A sequence number for the envelopes that one run of a sender's chain forwards to the leader of one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForwardMark {
     /// The leader's term.

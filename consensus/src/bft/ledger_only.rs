@@ -215,8 +215,8 @@ fn check_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
     let (voted, decided) = (voted.max().unwrap_or(0), last_decision(end).latest_sequence);
     if voted > decided.saturating_add(1) {
         return LogCheck::Note(format!(
-            "this member has voted for sequence {voted}, and its ledger ends with {decided}: it fetches the missing blocks \
-             from the others"
+            "this member has voted for sequence {voted}, but its ledger ends at sequence {decided}: it will \
+             fetch the missing blocks from other members"
         ));
     }
     LogCheck::Good

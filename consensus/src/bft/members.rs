@@ -50,12 +50,14 @@ impl Membership for BftValidator {
         let mut faults = Vec::new();
         if before.latest_sequence.checked_add(1) != Some(sequence) {
             let before = before.latest_sequence;
-            faults.push(format!("block {number} has sequence {sequence}, after {before}"));
+            faults.push(format!(
+                "block {number} has sequence {sequence}, but the previous block has sequence {before}"
+            ));
         }
         if view < before.view_id {
             let before = before.view_id;
             faults.push(format!(
-                "block {number} has view {view}, after a block of view {before}"
+                "block {number} has view {view}, but the previous block has view {before}"
             ));
         }
         faults

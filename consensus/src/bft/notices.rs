@@ -60,7 +60,7 @@ impl Notices {
         }
         let suppressed = self.decisions.admit(self.started_at.elapsed());
         if let Some(count) = suppressed.filter(|count| *count > 0) {
-            log!(self info CONSENSUS: "{count} more decisions since the last one that is logged");
+            log!(self info CONSENSUS: "{count} more decisions since the last logged decision");
         }
         self.sequence = Some((sequence, suppressed.is_some()));
         suppressed.is_some()
@@ -151,7 +151,7 @@ impl Notices {
                 log!(self warn CHAIN: "{count} submissions dropped: {reason}");
             }
             Notice::GivenUp { count, reason } => log!(self warn CHAIN:
-                "Gave up on {count} accepted envelopes that are in no block known to this node: {reason}"),
+                "Gave up on {count} accepted envelopes that were not found in any block: {reason}"),
             Notice::TakenUp { waiting } => log!(self info CHAIN:
                 "Resuming with {waiting} envelopes that were accepted before the last stop"),
             Notice::SyncStarted => log!(self debug CHAIN: "BFT Sync initiated"),
@@ -163,7 +163,7 @@ impl Notices {
                 log!(self warn CHAIN: "Block [{number}] has removed this node from the consenters");
             }
             Notice::TypeChanged { number, kind } => log!(self info CHAIN:
-                "Block [{number}] changes the consensus type to {kind}: this chain ends"),
+                "Block [{number}] changes the consensus type to {kind}: stopping this chain"),
             Notice::Refused { from, reason } => {
                 log!(self debug CONSENSUS: "Rejected a message from consenter {from}: {reason}");
             }
@@ -171,7 +171,7 @@ impl Notices {
                 "This member has no usable log and may have forgotten votes: it votes again once the others have \
                  decided sequence {until} or changed the view. On an idle channel, send envelopes until then. If the others \
                  have no quorum, see `orderer ledger accept-copy --help`"),
-            Notice::VotesAgain => log!(self info CHAIN: "This member votes again"),
+            Notice::VotesAgain => log!(self info CHAIN: "This member has resumed voting"),
         }
     }
 

@@ -1,8 +1,8 @@
 //! The chain's inbox: messages of other consenters, bounded by bytes for each kind.
 //!
-//! Small urgent messages (heartbeats, votes, responses) never wait behind entries, nor entries behind envelopes. Each
-//! kind stays in order, since raft treats entries out of order as lost. Senders repeat dropped messages, except
-//! envelopes without a mark: their senders wait for room.
+//! Small urgent messages (heartbeats, votes, responses) are never queued behind entries, nor entries behind envelopes.
+//! Each kind stays in order, since raft treats out-of-order entries as lost. Senders retransmit dropped messages,
+//! except for unmarked envelopes, whose senders wait for capacity instead.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 use crate::chain::ReceiveError;
 use crate::transport::ClusterMessage;
 
-/// Most bytes of queued urgent messages.
+/// Maximum bytes of queued urgent messages.
 const URGENT_BYTES_MAX: usize = 1 << 20;
-/// Most bytes of queued entries and snapshots. One larger message is accepted alone.
+/// Maximum bytes of queued entries and snapshots. An empty queue accepts a larger message.
 const ENTRIES_BYTES_MAX: usize = 32 << 20;
-/// Most bytes of queued envelopes per sender: as many as a sender forwards before some of them are ordered.
+/// Maximum bytes of queued envelopes per sender. Matches the sender's limit on forwarded envelopes in flight.
 const SUBMITTED_BYTES_MAX: usize = 32 << 20;
-/// Most bytes of queued envelopes without a mark, from all senders.
+/// Maximum bytes of queued unmarked envelopes, across all senders.
 const UNMARKED_BYTES_MAX: usize = 8 << 20;
 /// Added to the size of each message.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
@@ -37,12 +37,12 @@ const TYPE_FIELD: u8 = 0x08;
 
 pub(super) type InboxMessage = (ConsenterId, ClusterMessage);
 
-/// Shared by the chain, which puts messages in, and the driver, which takes them out.
+/// Message queue from the chain to its driver.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     waiting: Mutex<Queues>,
     arrived: Notify,
-    /// There may be room again for envelopes without a mark.
+    /// Notified when capacity for unmarked envelopes may be available.
     emptied: Notify,
 }
 
@@ -154,7 +154,7 @@ impl Inbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queues> {
-        // Counts could only be off after a panic in here, where nothing panics.
+        // Poisoning is ignored: no code that holds this lock can panic.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -24,7 +24,7 @@ use super::opening::tip_of;
 use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
 use crate::wal::{Checkpoint, HardState, Identity, LogState, LogWrite, MembersAt, StoppedWal, Wal};
 
-/// How far above the newest block's raft index a new log begins.
+/// Offset of a new log's first index from the newest block's raft index.
 pub const GAP: u64 = 1 << 20;
 
 /// Replaces the log of `channel` with a log for member `id` that starts at block `newest`. `metadata` is the latest
@@ -68,8 +68,8 @@ impl StoppedLog for StoppedRaft {
         ) {
             (Some(reason), _, _) => LogCheck::Loss(reason),
             (None, Some(identity), Some(own)) if identity.id != own.id => LogCheck::Note(format!(
-                "the raft log belongs to member {}, and by the newest config this node is member {}: it starts a new \
-                 log",
+                "the raft log belongs to member {}, but this node is member {} in the newest config: it will \
+                 start a new log",
                 identity.id, own.id
             )),
             _ => LogCheck::Good,
@@ -97,7 +97,7 @@ fn without_log(end: &LedgerEnd<'_>) -> LogCheck {
         return LogCheck::Good;
     }
     let then = if end.members.len() == 1 {
-        "the only one, so it orders nothing until an operator has vouched for its blocks"
+        "it is the only consenter, so it orders nothing until an operator confirms that its blocks are the newest"
     } else {
         "it does not vote until it has the leader's log"
     };

@@ -1,4 +1,4 @@
-//! The consenters of raft channels, in terms that all consensus types share.
+//! Exposes the consenters of Raft channels through the type-independent `Membership` trait.
 
 use configtx::consensus_metadata::RaftMetadata;
 use configtx::{Bundle, Severity};
@@ -43,7 +43,9 @@ impl Membership for RaftValidator {
         }
         let (index, before) = (metadata.raft_index, before.map_or(0, |before| before.raft_index));
         if index < before {
-            faults.push(format!("block {number} has raft index {index}, after {before}"));
+            faults.push(format!(
+                "block {number} has raft index {index}, but the previous block has raft index {before}"
+            ));
         }
         faults
     }

@@ -46,18 +46,18 @@ pub enum MembershipError {
     },
     /// The new set would have no quorum.
     #[error(
-        "{active} out of {now} nodes are alive, configuration will result in quorum loss: to {step}, {quorum} of the \
-         {members} consenters that there would be must be alive, {alive} are known to be"
+        "{active} out of {now} nodes are alive, configuration will result in quorum loss: to {step}, \
+         {quorum} of the resulting {members} consenters must be alive, but only {alive} are known to be alive"
     )]
     QuorumLoss {
         /// Members that are alive before the change.
         active: usize,
         now: usize,
         step: &'static str,
-        /// Active members, without the one that is removed or changed.
+        /// Active members, excluding the member being removed or changed.
         alive: usize,
         members: usize,
-        /// Majority of these.
+        /// Majority of the new member set.
         quorum: usize,
     },
 }
@@ -117,7 +117,7 @@ impl MemberChange {
         let (step, alive, matters, now) = match self {
             Self::None => return Ok(()),
             Self::Add { .. } => (
-                "add one",
+                "add a consenter",
                 alive_without(None),
                 members > 2,
                 members.saturating_sub(1),
@@ -128,7 +128,7 @@ impl MemberChange {
                 members > 2,
                 members,
             ),
-            Self::Remove { id } => ("remove one", alive_without(Some(id)), true, members + 1),
+            Self::Remove { id } => ("remove a consenter", alive_without(Some(id)), true, members + 1),
         };
         let quorum = members / 2 + 1;
         if matters && alive < quorum {
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_of_the_new_set_must_be_alive() {
+    fn member_change_requires_live_quorum_of_new_set() {
         let add = MemberChange::Add { index: 0 };
         let remove = MemberChange::Remove { id: ConsenterId(3) };
         let rotate = MemberChange::Rotate {

@@ -1,4 +1,4 @@
-//! raft-rs behind our types: one `RawNode` over an in-memory [`Window`] of the log, driven asynchronously.
+//! Wrapper around raft-rs: one `RawNode` over an in-memory [`Window`] of the log, driven asynchronously.
 //!
 //! ```text
 //! tick, step, propose ──> RawNode ──> take_ready: Ready { entries, messages, ... }
@@ -23,7 +23,7 @@ pub(super) mod window;
 
 pub(super) use window::Window;
 
-/// Most bytes of committed entries in one ready.
+/// Maximum bytes of committed entries in one `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -33,9 +33,9 @@ pub(super) struct Settings {
     pub(super) seed: u64,
     pub(super) election_ticks: usize,
     pub(super) heartbeat_ticks: usize,
-    /// Bytes of entries in one append, one entry at least.
+    /// Maximum bytes of entries per append. At least one entry is always sent.
     pub(super) append_bytes_max: u64,
-    /// Appends to one follower that it has not confirmed.
+    /// Maximum number of unacknowledged appends per follower.
     pub(super) appends_max: usize,
 }
 
@@ -49,13 +49,13 @@ pub(super) enum TickResult {
 /// Like raft-rs's `Ready`, in our types.
 #[derive(Debug)]
 pub(super) struct Ready {
-    /// To report to [`Node::persisted`].
+    /// The number to pass to [`Node::persisted`].
     pub(super) number: u64,
     /// Replace existing entries from the first index on.
     pub(super) entries: Vec<LogEntry>,
     /// Set if it has changed.
     pub(super) hard_state: Option<HardState>,
-    /// Messages depend on this write: it is more than a new commit index.
+    /// Set if messages depend on this write, because it changes more than the commit index.
     pub(super) must_sync: bool,
     /// Replaces the log.
     pub(super) snapshot: Option<Checkpoint>,
@@ -156,7 +156,7 @@ impl Node {
         self.raw.raft.raft_log.last_index()
     }
 
-    /// The last entry that raft knows to be durable.
+    /// Returns the index of the last entry reported to raft as durable.
     pub(super) fn persisted_index(&self) -> u64 {
         self.raw.raft.raft_log.persisted
     }
@@ -392,7 +392,7 @@ impl Node {
     }
 }
 
-/// Spreads the bits of a number.
+/// Mixes the bits of a number into a pseudorandom value.
 pub(super) fn mix(value: u64) -> u64 {
     let mut mixed = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -53,7 +53,7 @@ impl Notices {
             Notice::ChannelHasBlocks => emit!(
                 info,
                 self,
-                "The channel has blocks, but this member has no log: it takes part as soon as there is a leader"
+                "The channel has blocks, but this member has no log: it will participate as soon as there is a leader"
             ),
             Notice::VoteRefused(from) => emit!(
                 warn,
@@ -66,7 +66,7 @@ impl Notices {
             Notice::VotesFrom { from: 0 } => emit!(
                 info,
                 self,
-                "This member has all entries that the leader had, and can be elected"
+                "This member has caught up with the leader's log and can be elected"
             ),
             Notice::VotesFrom { from: u64::MAX } => {
                 emit!(
@@ -111,7 +111,7 @@ impl Notices {
                 emit!(
                     warn,
                     self,
-                    "Gave up on {count} accepted envelopes that are in no block known to this node: {reason}"
+                    "Gave up on {count} accepted envelopes that were not found in any block: {reason}"
                 );
             }
             Notice::TakenUp { waiting } => {
@@ -139,7 +139,7 @@ impl Notices {
         }
     }
 
-    /// Envelopes that are saved at the end of the chain.
+    /// Logs the number of envelopes saved when the chain stops.
     pub(super) fn left(&self, waiting: usize, when: &str) {
         emit!(
             warn,
@@ -148,7 +148,7 @@ impl Notices {
         );
     }
 
-    /// Why it is still unknown whether the channel exists.
+    /// Logs why it is still unknown whether the channel exists.
     pub(super) fn channel_unknown(&self, text: &str) {
         emit!(info, self, "{text}");
     }
@@ -165,7 +165,8 @@ impl Notices {
         emit!(
             info,
             self,
-            "Block [{block}] changes the consensus type to {kind}: this chain stops ordering and will end soon"
+            "Block [{block}] changes the consensus type to {kind}: this chain has stopped ordering and will \
+             shut down soon"
         );
     }
 

@@ -301,7 +301,7 @@ mod tests {
     fn single_member_without_log_waits_for_operator_confirmation() {
         let nothing = LogState::default();
         let LostLog::Record(unproven) = lost_log(&nothing, &tip(7), OWN, true, false) else {
-            panic!("they may be an old backup");
+            panic!("the blocks may be from an old backup");
         };
         assert!(
             unproven

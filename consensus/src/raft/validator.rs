@@ -51,7 +51,7 @@ pub enum RaftMetadataError {
     SharedCertificate {
         /// `host:port` of the first consenter.
         first: String,
-        /// `host:port` of the other.
+        /// `host:port` of the second consenter.
         second: String,
     },
     /// Refused change of members.

@@ -53,7 +53,7 @@ pub(super) enum MessageClass {
     /// Vote or pre-vote.
     VoteRequest,
     VoteResponse,
-    /// To an append or heartbeat.
+    /// A response to an append or heartbeat.
     Response,
     /// The leader transfers leadership.
     TimeoutNow,
@@ -73,7 +73,7 @@ impl Incoming {
         }
     }
 
-    /// Pre-vote responses commit the sender to nothing.
+    /// Returns true for pre-vote responses, which do not bind the sender.
     pub(super) fn is_not_binding(&self) -> bool {
         self.message.get_msg_type() == MessageType::MsgRequestPreVoteResponse
     }

@@ -56,7 +56,7 @@ impl MetadataValidator for SoloConsenter {
         let kind = |bundle: &Bundle| bundle.orderer().consensus_type.clone();
         let new = kind(change.new);
         if change.old.is_some() && new.kind == ETCDRAFT {
-            // For raft this adds the first consenters: only one, since no other node has the blocks.
+            // A change to Raft adds the first consenters. Only one is allowed, since no other node has the blocks.
             return RaftValidator.validate(change);
         }
         validate(change.old.map(kind).as_ref(), &new)

@@ -150,7 +150,7 @@ impl Driver {
 
     async fn shut_down(mut self, exit: DriverExit, writer: JoinHandle<()>) -> DriverExit {
         let is_writer_gone = matches!(exit, DriverExit::Failed(ChainFailure::Panic { .. }));
-        let reason = "the writer task is gone".to_owned();
+        let reason = "the writer task has exited".to_owned();
         let error = if is_writer_gone {
             TicketError::Unknown { reason }
         } else {

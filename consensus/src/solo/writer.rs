@@ -64,7 +64,7 @@ impl Writer {
                 },
                 Some(event) = writing.next(), if !writing.is_empty() => {
                     let failed = matches!(event, Event::WriteFailed(_));
-                    // Fails if the driver has ended; the blocks are still awaited.
+                    // Fails if the driver has exited; the blocks are still awaited.
                     let _ = self.events.send(event).await;
                     if failed {
                         return;
@@ -100,7 +100,11 @@ impl Writer {
     fn make(&self, number: BlockNumber, batch: Vec<Envelope>) -> Block {
         let block = self.support.create_next_block(batch);
         let made = block.header.as_ref().map(|header| header.number);
-        assert_eq!(made, Some(number.0), "core and support number blocks differently");
+        assert_eq!(
+            made,
+            Some(number.0),
+            "core and support disagree on the block number"
+        );
         block
     }
 }

@@ -18,7 +18,7 @@ pub(crate) const WAITS_MAX: usize = 8000;
 /// Timeout for operations that a chain guarantees to complete.
 pub(crate) const IN_TIME: Duration = Duration::from_mins(1);
 
-/// Submits a few at a time, and waits for their outcomes.
+/// Submits envelopes in small batches, and waits for their outcomes.
 pub(crate) async fn submit(chain: &dyn Chain, submissions: Vec<Submission>) -> Vec<Outcome> {
     let mut waiting = Vec::new();
     for call in submissions.chunks(64) {

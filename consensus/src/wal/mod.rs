@@ -1,12 +1,12 @@
 //! The write-ahead log of a node: the state that members must not forget, for all channels and consensus types.
 //!
-//! A core asks for a [`LogWrite`]. Its driver passes the write to the writer thread, and reports when it is durable.
+//! A core requests a [`LogWrite`]. Its driver passes the write to the writer thread, and reports when it is durable.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `state` | [`LogState`], [`LogWrite`]: the content of a channel's log |
 //! | [`storage`] | [`EngineLog`]: the implementation on disk |
-//! | `writer` | the thread that writes for all channels, with one sync for many |
+//! | `writer` | the thread that writes for all channels, batching many writes per sync |
 //! | `retire` | the part of a log that remains when its channel is removed from this node |
 
 use std::error::Error;
@@ -32,7 +32,8 @@ use writer::LogWriter;
 
 /// The logs of all channels of a node. Every call performs blocking I/O.
 pub trait Wal: Send + Sync {
-    /// The default state if nothing is stored. An unreadable log is marked as lost in its identity, and loses its entries.
+    /// Loads a channel's log, or returns the default state if nothing is stored. An unreadable log is marked as lost in
+    /// its identity, and its entries are discarded.
     fn load(&self, channel: &ChannelId) -> Result<LogState, LogError>;
 
     /// The channels that have a log, except [retired](Self::retire) ones. Empty while the log cannot be opened.
@@ -47,7 +48,7 @@ pub trait Wal: Send + Sync {
     /// only. Keeps nothing if the node has never participated.
     fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError>;
 
-    /// Durably deletes the log. Of a [retired](Self::retire) log it deletes only the folders that tools inspect.
+    /// Durably deletes the log. For a [retired](Self::retire) log, deletes only the directories that tools inspect.
     fn remove(&self, channel: &ChannelId) -> Result<(), LogError>;
 }
 

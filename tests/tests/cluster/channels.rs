@@ -168,7 +168,7 @@ pub(crate) async fn channel_held_by_one_node_is_not_restarted_by_others() {
             .consensus
             .and_then(|consensus| consensus.trouble)
             .expect("a reason");
-        assert!(trouble.contains("does not answer"), "{trouble}");
+        assert!(trouble.contains("is not responding"), "{trouble}");
     }
     cluster.members[NODE].node.start();
     for node in [0, 1] {

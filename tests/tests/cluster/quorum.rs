@@ -68,7 +68,7 @@ async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, time_ma
 fn assert_told(cluster: &Cluster, node: usize) {
     let text = cluster.channel_info(node, cluster.channel());
     assert!(
-        text.contains("no leader yet") && text.contains("consenters answer"),
+        text.contains("no leader yet") && text.contains("consenters are responding"),
         "the loss was not reported: {text}"
     );
 }
@@ -173,7 +173,7 @@ async fn is_refused_after_the_wait(cluster: &mut Cluster, oracle: &Oracle) {
     let (answer, took) = first_answer(cluster, 0, &envelope).await;
     let text = answer.expect_err("nobody leads").unavailable();
     assert!(
-        text.contains(NO_LEADER) && text.contains("1 of 3 consenters answer, 2 are needed"),
+        text.contains(NO_LEADER) && text.contains("1 of 3 consenters are responding, 2 are needed"),
         "{text}"
     );
     let times = WAIT..cluster.spec().election_timeout();

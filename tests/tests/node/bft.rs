@@ -29,7 +29,7 @@ async fn member_status_tracks_join_quorum_and_removal() {
     status_until(
         &connection,
         3,
-        "1 of 4 consenters answer, 3 are needed (no_quorum)",
+        "1 of 4 consenters are responding, 3 are needed (no_quorum)",
     );
 
     cluster.launch(&[0, 2, 3]);

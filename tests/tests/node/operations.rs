@@ -429,7 +429,7 @@ async fn status_tracks_node_loss_and_quorum_loss() {
     let shown = status_until(
         &connection,
         1,
-        "1 of 3 consenters answer, 2 are needed (no_quorum)",
+        "1 of 3 consenters are responding, 2 are needed (no_quorum)",
     );
     let place = format!("not ready fixture at {}: ", address(&cluster, leader));
     assert!(shown.contains(&place), "{shown}");

@@ -83,13 +83,13 @@ impl BftCore {
         if !state.is_in_view() {
             let (view, leader) = (state.current, self.next_leader());
             return Some(format!(
-                "waiting for consenter {leader} to start view {view}, for which it needs {quorum} consenters"
+                "waiting for consenter {leader} to start view {view}, which requires {quorum} consenters"
             ));
         }
         // Right after startup, no member has sent a message yet.
         let is_known = self.now > self.members.activity_ticks();
         (is_known && active < quorum)
-            .then(|| format!("{active} of {all} consenters answer, {quorum} are needed"))
+            .then(|| format!("{active} of {all} consenters are responding, {quorum} are needed"))
     }
 
     /// Member ids in the order of the current config, and the members known to be active.
@@ -185,7 +185,7 @@ impl BftCore {
 }
 
 fn silence_advice(members: usize, quorum: usize) -> String {
-    const CAUSE: &str = "this member has no complete log of its own and may have forgotten votes";
+    const CAUSE: &str = "this member's vote log is incomplete, so it may have forgotten votes";
     const VOUCH: &str = "stop this node, run `orderer ledger accept-copy`, and start it again";
     if members == quorum {
         return format!(
@@ -193,8 +193,9 @@ fn silence_advice(members: usize, quorum: usize) -> String {
         );
     }
     format!(
-        "{CAUSE}: it votes again once the others have ordered more blocks, usually one or two; next: start members that \
-         are down, and on an idle channel send envelopes (ordain broadcast) until this message is gone. Do not stop or move \
-         another member before. If fewer than {quorum} members can vote, wait until all have the same height, then {VOUCH}"
+        "{CAUSE}: it resumes voting once the other members have ordered more blocks, usually one or two; \
+         next: start members that are down, and on an idle channel send envelopes (ordain broadcast) until \
+         this message clears. Do not stop or move another member until then. If fewer than {quorum} members \
+         can vote, wait until all have the same height, then {VOUCH}"
     )
 }

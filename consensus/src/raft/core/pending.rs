@@ -103,7 +103,7 @@ impl PendingQueue {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Arrival, &PendingEnvelope)> {
         let slots = (self.first..).zip(&self.slots);
-        slots.filter_map(|(place, slot)| Some((place, slot.as_ref()?)))
+        slots.filter_map(|(position, slot)| Some((position, slot.as_ref()?)))
     }
 
     /// Adds an envelope of an earlier run, which was searched for in blocks up to `forwarded_at`.
@@ -160,8 +160,8 @@ impl PendingQueue {
     }
 
     /// Records that the envelope is passed to a leader while `tip` is the newest block.
-    pub(super) fn mark_forwarded(&mut self, place: Arrival, tip: BlockNumber) -> Option<&PendingEnvelope> {
-        let waiting = self.get_mut(place)?;
+    pub(super) fn mark_forwarded(&mut self, position: Arrival, tip: BlockNumber) -> Option<&PendingEnvelope> {
+        let waiting = self.get_mut(position)?;
         waiting.forwarded_at.get_or_insert(tip);
         Some(waiting)
     }
@@ -175,23 +175,23 @@ impl PendingQueue {
         }
     }
 
-    pub(super) fn get(&self, place: Arrival) -> Option<&PendingEnvelope> {
-        self.slots.get(self.at(place)?)?.as_ref()
+    pub(super) fn get(&self, position: Arrival) -> Option<&PendingEnvelope> {
+        self.slots.get(self.at(position)?)?.as_ref()
     }
 
-    fn get_mut(&mut self, place: Arrival) -> Option<&mut PendingEnvelope> {
-        let at = self.at(place)?;
+    fn get_mut(&mut self, position: Arrival) -> Option<&mut PendingEnvelope> {
+        let at = self.at(position)?;
         self.slots.get_mut(at)?.as_mut()
     }
 
-    fn at(&self, place: Arrival) -> Option<usize> {
-        usize::try_from(place.checked_sub(self.first)?).ok()
+    fn at(&self, position: Arrival) -> Option<usize> {
+        usize::try_from(position.checked_sub(self.first)?).ok()
     }
 
-    pub(super) fn remove(&mut self, place: Arrival) -> Option<PendingEnvelope> {
-        let at = self.at(place)?;
+    pub(super) fn remove(&mut self, position: Arrival) -> Option<PendingEnvelope> {
+        let at = self.at(position)?;
         let waiting = self.slots.get_mut(at)?.take()?;
-        self.by_hash.remove(&(waiting.key.hash, place));
+        self.by_hash.remove(&(waiting.key.hash, position));
         self.bytes -= waiting.envelope.entry().len();
         while self.slots.front().is_some_and(Option::is_none) {
             self.slots.pop_front();
@@ -232,12 +232,12 @@ impl PendingQueue {
             return None;
         }
         let hash = self.hash(key);
-        let mut places = self.by_hash.range((hash, 0)..=(hash, Arrival::MAX));
+        let mut positions = self.by_hash.range((hash, 0)..=(hash, Arrival::MAX));
         let may_be =
             |waiting: &PendingEnvelope| waiting.forwarded_at.is_some_and(|at| at < number) && is_it(waiting);
-        let found = places.find(|(_, place)| self.get(*place).is_some_and(may_be));
-        let (_, place) = *found?;
-        self.remove(place).map(|waiting| (place, waiting))
+        let found = positions.find(|(_, position)| self.get(*position).is_some_and(may_be));
+        let (_, position) = *found?;
+        self.remove(position).map(|waiting| (position, waiting))
     }
 
     fn hash(&self, bytes: &[u8]) -> u64 {
@@ -254,10 +254,10 @@ impl PendingQueue {
         let old = self.iter().take_while(is_old);
         let late: Vec<_> = old
             .filter(|(_, waiting)| is_late(waiting))
-            .map(|(place, _)| place)
+            .map(|(position, _)| position)
             .collect();
         let (mut forwarded, mut others) = (Vec::new(), Vec::new());
-        for waiting in late.into_iter().filter_map(|place| self.remove(place)) {
+        for waiting in late.into_iter().filter_map(|position| self.remove(position)) {
             let list = if waiting.forwarded_at.is_some() {
                 &mut forwarded
             } else {
@@ -276,8 +276,8 @@ impl PendingQueue {
     }
 
     /// Replaces an envelope by its revalidated form.
-    fn renew(&mut self, place: Arrival, envelope: Envelope, config_seq: ConfigSeq) {
-        let Some(waiting) = self.get_mut(place) else {
+    fn renew(&mut self, position: Arrival, envelope: Envelope, config_seq: ConfigSeq) {
+        let Some(waiting) = self.get_mut(position) else {
             return;
         };
         let before = std::mem::replace(&mut waiting.envelope, envelope);
@@ -324,28 +324,28 @@ impl PendingQueue {
     /// Revalidates local envelopes in batches after a config change. The leader drops invalid envelopes silently, so
     /// their owner must notify the clients.
     pub(super) fn recheck(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
-        let Some(mut place) = self.recheck_from.map(|place| place.max(self.first())) else {
+        let Some(mut position) = self.recheck_from.map(|position| position.max(self.first())) else {
             return;
         };
         let mut checks = 0;
-        while checks < RECHECKS_MAX && place < self.end() {
-            checks += usize::from(self.recheck_one(view, place, ctx));
-            place += 1;
+        while checks < RECHECKS_MAX && position < self.end() {
+            checks += usize::from(self.recheck_one(view, position, ctx));
+            position += 1;
         }
-        self.recheck_from = (place < self.end()).then_some(place);
+        self.recheck_from = (position < self.end()).then_some(position);
     }
 
     /// Returns whether a check was made.
-    fn recheck_one(&mut self, view: View<'_>, place: Arrival, ctx: &mut StepContext<'_>) -> bool {
+    fn recheck_one(&mut self, view: View<'_>, position: Arrival, ctx: &mut StepContext<'_>) -> bool {
         let sequence = view.config.sequence;
-        let stale = self.get(place).filter(|waiting| waiting.config_seq < sequence);
+        let stale = self.get(position).filter(|waiting| waiting.config_seq < sequence);
         let Some(waiting) = stale.cloned() else {
             return false;
         };
         match view.still_valid(&waiting.envelope, waiting.kind, waiting.config_seq, ctx) {
-            Ok(envelope) => self.renew(place, envelope, sequence),
+            Ok(envelope) => self.renew(position, envelope, sequence),
             Err(error) => {
-                self.remove(place);
+                self.remove(position);
                 self.drop_all(&[waiting.ticket], error.reason, ctx);
             }
         }

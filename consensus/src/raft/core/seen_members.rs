@@ -106,7 +106,7 @@ impl SeenMembers {
         let own = view.node.id();
         let leads = incoming.is_of_leader() && incoming.term >= view.node.term();
         let asks = incoming.class == MessageClass::VoteRequest && voting.status() != VotingStatus::Voter;
-        if let Some(reported) = told.filter(|_| leads || asks) {
+        if let Some(reported) = reported.filter(|_| leads || asks) {
             self.learn(reported, own);
         }
         if !incoming.is_not_binding() {

@@ -163,7 +163,7 @@ fn config_applied(support: &dyn ConsenterSupport, number: BlockNumber) -> Event 
         Err(StateError::OtherType(kind)) => Event::TypeChanged { number, kind },
         Err(error) => Event::WriteFailed(WriteError {
             number,
-            reason: format!("it is written, but a raft chain cannot use its config: {error}"),
+            reason: format!("the block was written, but a raft chain cannot use its config: {error}"),
         }),
     }
 }

@@ -8,7 +8,7 @@
 //!                               └──────────────────────────────────────────────┘
 //! ```
 //!
-//! It never waits for one operation: results are events too. So heartbeats continue while disks are busy.
+//! The driver never blocks on an operation: results arrive as events, so heartbeats continue while disks are busy.
 //!
 //! | module | contents |
 //! |---|---|
@@ -55,7 +55,7 @@ pub(super) struct Driver {
     began: Instant,
     timing: Timing,
     shared: Arc<SharedState<RaftProtocol>>,
-    /// Start of the oldest open log write.
+    /// Start time of the oldest in-flight log write.
     written_at: Option<Instant>,
     queries: PeerQueries,
     /// Blocks up to this one are being fetched.
@@ -251,7 +251,7 @@ impl ClusterDriver for Driver {
     fn publish(&mut self) {
         let intake = match self.core.intake() {
             Intake::Open | Intake::Paused if self.is_refused => Intake::NoLeader {
-                reason: "the leader does not know this node as a consenter".to_owned(),
+                reason: "the leader does not recognize this node as a consenter".to_owned(),
                 known_lost: false,
             },
             intake => intake,
@@ -304,7 +304,7 @@ impl ClusterDriver for Driver {
     fn close_inbox(&self, exit: &DriverExit) -> bool {
         let count = self.shared.protocol.inbox.close().len();
         if count > 0 {
-            let reason = "the chain has ended".to_owned();
+            let reason = "the chain has stopped".to_owned();
             self.notices.notice(&Notice::GivenUp { count, reason });
         }
         *exit != DriverExit::Ended(Ended::Halted) || self.core.status().members.len() > 1

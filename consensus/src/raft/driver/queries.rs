@@ -164,7 +164,7 @@ async fn poll_query(question: &mut Option<BoxFuture<'static, QueryResult>>) -> Q
     }
 }
 
-/// Finds out whether the channel exists on other consenters.
+/// A query that determines whether the channel exists on other consenters.
 #[derive(Clone, Debug)]
 pub(super) struct ChannelQuery {
     pub(super) others: Vec<Member>,
@@ -211,7 +211,7 @@ impl ChannelQuery {
             .map(|(other, height)| {
                 let (host, port) = (&other.host, other.port);
                 match height {
-                    None => format!("{host}:{port} does not answer"),
+                    None => format!("{host}:{port} is not responding"),
                     Some(Height(0)) => format!("{host}:{port} has no such channel"),
                     Some(height) => format!("{host}:{port} has height {height}"),
                 }
@@ -237,7 +237,7 @@ fn have_no_blocks(heights: &Heights) -> bool {
         .all(|height| height.is_some_and(|height| height <= NEW))
 }
 
-/// The event after blocks were fetched.
+/// Builds the event that reports a completed fetch.
 pub(super) fn caught_up(support: &dyn ConsenterSupport) -> Result<Event, StateError> {
     let config = config_in_force(support)?;
     let tip = tip(support, None, config.consenters.len())?;
@@ -419,7 +419,7 @@ mod tests {
     fn wait_message_names_the_awaited_consenters() {
         let text = question(4, None).waits_for(&heights(&[1], &[Some(1), Some(0), None]));
         let expected = "Waiting for a majority of the consenters to report whether the channel still exists: o1:7050 has \
-                        height 1, o2:7050 has no such channel, o3:7050 does not answer; heights by other addresses: [1]";
+                        height 1, o2:7050 has no such channel, o3:7050 is not responding; heights by other addresses: [1]";
         assert_eq!(text, expected);
     }
 }

@@ -126,7 +126,7 @@ impl Window {
         };
         assert!(
             first.index > self.base.index && first.index <= self.last() + 1,
-            "entry {} does not fit a window of {} to {}",
+            "entry {} is outside the log window {} to {}",
             first.index,
             self.base.index,
             self.last()
@@ -144,7 +144,7 @@ impl Window {
         }
     }
 
-    /// Replaces everything by a snapshot.
+    /// Replaces the window's contents with a snapshot.
     pub(in crate::raft) fn restart_at(&mut self, snapshot: &Checkpoint) {
         self.slots.clear();
         self.bytes = 0;

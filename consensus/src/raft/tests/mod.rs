@@ -59,7 +59,7 @@ async fn ten_thousand_envelopes_through_three_nodes_are_ordered_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_down_catches_up_from_its_log_and_the_others() {
+async fn restarted_member_catches_up_from_log_and_peers() {
     let world = World::started(3);
     let leader = world.leader().await;
     let follower = leader % 3 + 1;
@@ -94,7 +94,7 @@ async fn reopened_chain_restarts_its_sequence_numbers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_halt_hands_leadership_over() {
+async fn halting_leader_transfers_leadership() {
     let world = World::started(3);
     let leader = world.leader().await;
     submit(&world, leader, names("a", 10)).await;
@@ -107,7 +107,7 @@ async fn a_halt_hands_leadership_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_asked_to_transfer_leadership_follows_and_loses_nothing() {
+async fn requested_leadership_transfer_loses_no_envelopes() {
     let world = World::started(3);
     let leader = world.leader().await;
     submit(&world, leader, names("a", 50)).await;
@@ -154,7 +154,7 @@ async fn submissions_are_rejected_in_time_without_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_loses_nothing_it_acknowledged() {
+async fn partitioned_leader_loses_no_acknowledged_envelopes() {
     let world = World::started(3);
     let leader = world.leader().await;
     submit(&world, leader, names("a", 50)).await;

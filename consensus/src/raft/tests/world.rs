@@ -1,4 +1,4 @@
-//! Orderers in one process: chains over real logs, ledgers in memory, and a network that can be cut.
+//! An in-process cluster with real logs, in-memory ledgers and a network that can be partitioned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -57,7 +57,7 @@ pub(super) struct Net {
 }
 
 impl World {
-    /// `count` orderers that were never started.
+    /// Creates `count` orderers without starting them.
     pub(super) fn new(count: usize) -> Self {
         let genesis = block::next(BlockNumber(0), &[0; 32], vec![Bytes::from_static(b"config")]);
         let node = || {
@@ -143,7 +143,7 @@ impl World {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
-    /// The leader that all nodes that run and are connected agree on.
+    /// Waits until all running, connected nodes agree on a leader, and returns it.
     pub(super) async fn leader(&self) -> u64 {
         for _ in 0..WAITS_MAX {
             let cut = self.net.cut.lock().unwrap().clone();
@@ -168,7 +168,7 @@ impl World {
             .collect()
     }
 
-    /// Names of the envelopes in each block of a node but the first.
+    /// Returns the envelope names in each of a node's blocks, excluding the genesis block.
     pub(super) fn blocks(&self, id: u64) -> Vec<Vec<String>> {
         let ledger = self.node(id).ledger.lock().unwrap();
         let names = |block: &Block| block.data.as_ref().unwrap().data.iter().map(name).collect();

@@ -85,13 +85,13 @@ fn adding_member_requires_live_quorum_of_new_set() {
     assert_eq!(check_change(Some(&old), &new, &[1, 2, 3]), Ok(()));
     assert_eq!(
         check_change(Some(&old), &new, &[1, 2]).unwrap_err(),
-        "2 out of 3 nodes are alive, configuration will result in quorum loss: to add one, 3 of the 4 consenters that \
-         there would be must be alive, 2 are known to be"
+        "2 out of 3 nodes are alive, configuration will result in quorum loss: to add a consenter, 3 of the \
+         resulting 4 consenters must be alive, but only 2 are known to be alive"
     );
 }
 
 #[test]
-fn each_fault_is_named() {
+fn each_metadata_fault_has_its_own_error() {
     type Change = fn(&mut ConfigMetadata);
     let old = raft_three();
     let cases: [(Change, &str); 6] = [
@@ -148,7 +148,7 @@ fn expired_certificate_is_tolerated_for_existing_members() {
         error.contains("o9.ord.vec.test:7050") && error.contains("has expired"),
         "{error}"
     );
-    // The same consenter, there from the beginning.
+    // The same consenter is accepted if it was already a member.
     assert_eq!(check_change(Some(&new), &new, &[]), Ok(()));
     assert_eq!(check_change(None, &new, &[]), Ok(()));
 }

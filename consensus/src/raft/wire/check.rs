@@ -11,7 +11,7 @@ use raft::eraftpb::MessageType;
 use super::{Incoming, MessageClass, from_wire};
 use crate::raft::node::Node;
 
-/// Above the limit of the cluster service, so it only matters if that is misconfigured.
+/// Maximum message size. It exceeds the cluster service's limit, so it applies only if that limit is misconfigured.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
 
 /// The size of an entry without data: its type, term and index are required fields.
@@ -19,7 +19,7 @@ const ENTRY_BYTES_MIN: usize = 8;
 /// Enough for 90,000 voters.
 const SNAPSHOT_METADATA_BYTES_MAX: usize = 1 << 20;
 
-/// Terms and indexes of a running cluster stay far below; above, additions could overflow.
+/// Maximum term or index. Real clusters stay far below it; larger values could overflow in additions.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// Maximum number of terms by which a message may be ahead of this member.
@@ -32,32 +32,34 @@ pub(in crate::raft) enum Refusal {
     TooLarge { bytes: usize },
     #[error("message {0}")]
     Limit(#[from] LimitError),
-    #[error("message does not decode: {0}")]
+    #[error("cannot decode message: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("message claims to be from {claimed}, but its sender is {from}")]
     WrongSender { claimed: u64, from: ConsenterId },
     #[error("message is addressed to member {to}, but this is member {own}")]
     WrongAddressee { to: ConsenterId, own: ConsenterId },
-    #[error("message type {0} is not one that members send each other")]
+    #[error("message type {0} is not allowed between members")]
     Type(i32),
     #[error("{what} {value} is out of range")]
     Range { what: &'static str, value: u64 },
-    #[error("{leader} leads term {term}, not {from}")]
+    #[error("the leader of term {term} is {leader}, not {from}")]
     SecondLeader {
         leader: ConsenterId,
         term: u64,
         from: ConsenterId,
     },
-    #[error("found entry {found} where entry {expected} should be")]
+    #[error("expected entry {expected}, found entry {found}")]
     Gap { expected: u64, found: u64 },
-    #[error("entry {index} has term {term}, after one of {before}, in a message of {of}")]
+    #[error(
+        "entry {index} has term {term}, but the previous entry has term {before} and the message has term {of}"
+    )]
     EntryTerm {
         index: u64,
         term: u64,
         before: u64,
         of: u64,
     },
-    #[error("entry {index} has type {kind}, which is not used")]
+    #[error("entry {index} has unsupported type {kind}")]
     EntryType { index: u64, kind: i32 },
     #[error("entry {index} is not a membership change of one member")]
     ConfChange { index: u64 },
@@ -65,7 +67,7 @@ pub(in crate::raft) enum Refusal {
     NoBlock { index: u64 },
     #[error("entry {index} has block {found}, but block {expected} should follow")]
     BlockNumber { index: u64, found: u64, expected: u64 },
-    #[error("entries or a snapshot in a message that cannot have any")]
+    #[error("this message type must not contain entries or a snapshot")]
     Surplus,
     #[error("snapshot {0}")]
     Snapshot(&'static str),
@@ -75,7 +77,7 @@ pub(in crate::raft) enum Refusal {
         "the follower acknowledges entry {index} of term {term}, but this leader's entry is of term {own}"
     )]
     OtherEntry { index: u64, term: u64, own: u64 },
-    /// Not the sender's fault.
+    /// The local log is incomplete; the sender is not at fault.
     #[error("the leader's commit index is {commit}, but the local log ends at entry {last}")]
     Lost { commit: u64, last: u64 },
 }
@@ -93,7 +95,7 @@ impl Refusal {
 
 type CheckResult = Result<(), Refusal>;
 
-/// Decodes a message of `from`, who is authenticated, and checks it against the state of `node`.
+/// Decodes a message from the authenticated sender `from`, and checks it against the state of `node`.
 pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> Result<Incoming, Refusal> {
     if payload.len() > MESSAGE_BYTES_MAX {
         let bytes = payload.len();
@@ -358,7 +360,7 @@ fn check_voters(state: Option<&raftpb::ConfState>) -> CheckResult {
     if is_plain {
         return Ok(());
     }
-    Err(Refusal::Snapshot("is in the middle of a change of members"))
+    Err(Refusal::Snapshot("has an unfinished membership change"))
 }
 
 /// The commit index in a heartbeat covers only entries that this member has confirmed, so it must have them.

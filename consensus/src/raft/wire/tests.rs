@@ -288,10 +288,7 @@ fn commit_index_is_read_despite_empty_snapshot() {
 #[test]
 fn a_message_that_does_not_decode_is_refused() {
     let error = read(PEER, &Bytes::from_static(b"\xff\xff"), &follower()).unwrap_err();
-    assert!(
-        error.to_string().starts_with("message does not decode"),
-        "{error}"
-    );
+    assert!(error.to_string().starts_with("cannot decode message"), "{error}");
 }
 
 #[test]
@@ -326,7 +323,7 @@ fn a_message_to_another_id_is_refused() {
 fn unexpected_message_types_are_refused() {
     for kind in [0, 1, 2, 10, 11, 12, 13, 15, 16, 19, 20, 21, 22, 23, 24, -1] {
         let message = message(Type::Hup, |message| message.r#type = kind);
-        let expected = format!("message type {kind} is not one that members send each other");
+        let expected = format!("message type {kind} is not allowed between members");
         assert_eq!(refusal(&message), expected);
     }
 }
@@ -357,9 +354,9 @@ fn numbers_out_of_range_are_refused() {
 #[test]
 fn a_gap_in_the_entries_is_refused() {
     let gap = append(vec![entry(7, 2, 4), entry(9, 2, 5)]);
-    assert_eq!(refusal(&gap), "found entry 9 where entry 8 should be");
+    assert_eq!(refusal(&gap), "expected entry 8, found entry 9");
     let ahead = append(vec![entry(8, 2, 4)]);
-    assert_eq!(refusal(&ahead), "found entry 8 where entry 7 should be");
+    assert_eq!(refusal(&ahead), "expected entry 7, found entry 8");
 }
 
 #[test]
@@ -367,12 +364,12 @@ fn decreasing_and_future_entry_terms_are_refused() {
     let falling = append(vec![entry(7, 1, 4)]);
     assert_eq!(
         refusal(&falling),
-        "entry 7 has term 1, after one of 2, in a message of 2"
+        "entry 7 has term 1, but the previous entry has term 2 and the message has term 2"
     );
     let future = append(vec![entry(7, 3, 4)]);
     assert_eq!(
         refusal(&future),
-        "entry 7 has term 3, after one of 2, in a message of 2"
+        "entry 7 has term 3, but the previous entry has term 2 and the message has term 2"
     );
 }
 
@@ -423,20 +420,20 @@ fn only_single_voter_changes_are_accepted() {
     for kind in [2, 7] {
         let mut entry = change_entry(0, 4);
         entry.r#type = kind;
-        let expected = format!("entry 7 has type {kind}, which is not used");
+        let expected = format!("entry 7 has unsupported type {kind}");
         assert_eq!(refusal(&append(vec![entry])), expected);
     }
     step(&mut follower(), PEER, &append(vec![change_entry(0, 4)])).unwrap();
 }
 
 #[test]
-fn a_term_has_one_leader() {
+fn second_leader_in_same_term_is_refused() {
     let mut node = follower();
     step(&mut node, PEER, &message(Type::Heartbeat, |_| {})).unwrap();
     for kind in [Type::Heartbeat, Type::App, Type::TimeoutNow] {
         let second = message(kind, |second| second.from = OTHER.0);
         let error = step(&mut node, OTHER, &second).unwrap_err();
-        assert_eq!(error.to_string(), "2 leads term 2, not 3");
+        assert_eq!(error.to_string(), "the leader of term 2 is 2, not 3");
     }
 }
 
@@ -576,7 +573,7 @@ fn malformed_snapshots_are_refused() {
         (Some(no_index), "snapshot has an index out of range"),
         (Some(future), "snapshot has a term out of range"),
         (Some(no_block), "snapshot contains no block"),
-        (Some(learners), "snapshot is in the middle of a change of members"),
+        (Some(learners), "snapshot has an unfinished membership change"),
         (
             Some(snapshot(&[])),
             "snapshot has missing voters, duplicates, or voters without id",
@@ -608,19 +605,19 @@ fn entries_and_snapshots_in_wrong_message_types_are_refused() {
     heartbeat.entries = vec![entry(7, 2, 4)];
     assert_eq!(
         refusal(&heartbeat),
-        "entries or a snapshot in a message that cannot have any"
+        "this message type must not contain entries or a snapshot"
     );
     let mut append = append(vec![entry(7, 2, 4)]);
     append.snapshot = Some(snapshot(&[1, 2]));
     assert_eq!(
         refusal(&append),
-        "entries or a snapshot in a message that cannot have any"
+        "this message type must not contain entries or a snapshot"
     );
     let mut snap = snap(Some(snapshot(&[1, 2])));
     snap.entries = vec![entry(7, 2, 4)];
     assert_eq!(
         refusal(&snap),
-        "entries or a snapshot in a message that cannot have any"
+        "this message type must not contain entries or a snapshot"
     );
 }
 

@@ -111,9 +111,9 @@ pub enum Action {
     },
     /// The chain has failed and stops.
     Errored(WriteError),
-    /// All accepted submissions are durable; the chain ends.
+    /// All accepted submissions are durable; stop the chain.
     Finish,
-    /// All accepted submissions are durable; the chain ends, and one of another consensus type continues.
+    /// All accepted submissions are durable; stop the chain so that a chain of another consensus type can take over.
     HandOver,
 }
 

@@ -110,7 +110,7 @@ async fn a_ticket_waits_until_its_block_is_durable() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn blocks_are_handed_over_while_earlier_ones_are_not_durable() {
+async fn block_writes_are_pipelined() {
     let world = World::start(FakeSupport::with_disk(0));
     let names = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
     let tickets = world.submit_names(&names).await;

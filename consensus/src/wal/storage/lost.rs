@@ -77,8 +77,8 @@ pub(super) fn move_aside(folder: &Path, damage: &LogError) -> Result<(), LogErro
         .and_then(|aside| fs::rename(folder, &aside).map(|()| aside));
     let aside = renamed.map_err(|error| io_error(folder, error))?;
     tracing::error!(
-        "the raft log cannot be read, and those of all channels are lost: {damage}. Its files are now in {}, and no \
-         longer needed",
+        "the raft log cannot be read, so the logs of all channels are lost: {damage}. Its files were moved \
+         to {} and are no longer needed",
         aside.display()
     );
     Ok(())

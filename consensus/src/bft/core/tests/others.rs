@@ -116,7 +116,7 @@ fn missing_quorum_is_reported_despite_live_leader() {
     world.ticks(8 * SECOND);
     let status = world.core(3).status();
     assert_eq!(status.leader, Some(ConsenterId(1)));
-    let trouble = "2 of 4 consenters answer, 3 are needed";
+    let trouble = "2 of 4 consenters are responding, 3 are needed";
     assert_eq!(status.trouble.as_deref(), Some(trouble));
 }
 

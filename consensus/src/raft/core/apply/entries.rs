@@ -139,8 +139,8 @@ impl ApplyState {
             let found = entries.filter_map(|entry| pending.take_normal(entry, number));
             found.collect()
         };
-        for (place, _) in &found {
-            forwarding.note_seen(*place);
+        for (position, _) in &found {
+            forwarding.note_seen(*position);
         }
         let mut tickets: Vec<_> = found
             .into_iter()

@@ -48,7 +48,7 @@ pub(super) struct ForwardQueue {
 #[derive(Debug)]
 struct ForwardedEnvelope {
     number: u64,
-    place: Arrival,
+    position: Arrival,
     envelope: Envelope,
     config_seq: ConfigSeq,
     is_seen: bool,
@@ -82,8 +82,8 @@ impl ForwardQueue {
     }
 
     /// Marks an envelope as seen in a block.
-    pub(super) fn note_seen(&mut self, place: Arrival) {
-        if let Ok(at) = self.sent.binary_search_by_key(&place, |sent| sent.place) {
+    pub(super) fn note_seen(&mut self, position: Arrival) {
+        if let Ok(at) = self.sent.binary_search_by_key(&position, |sent| sent.position) {
             self.sent[at].is_seen = true;
             self.seen += 1;
         }
@@ -144,7 +144,7 @@ impl ForwardQueue {
         let number = first.number.checked_sub(1).filter(|number| *number > 0)?;
         let skipped = ForwardedEnvelope {
             number,
-            place: 0,
+            position: 0,
             envelope: Envelope::from_received(Bytes::new()).ok()?,
             config_seq: first.config_seq,
             is_seen: true,
@@ -157,7 +157,7 @@ impl ForwardQueue {
     /// in order, earlier expired envelopes. The rest keep their numbers, since a gap would block all later envelopes.
     fn forget_seen(&mut self, pending: &PendingQueue, resend_ticks: u64) {
         let is_given_up = |all: &Self, sent: &ForwardedEnvelope| {
-            pending.get(sent.place).is_none() || all.sent_bytes >= SENT_BYTES_MAX
+            pending.get(sent.position).is_none() || all.sent_bytes >= SENT_BYTES_MAX
         };
         while let Some(sent) = self.sent.front()
             && (sent.is_seen || (self.seen > 0 && is_given_up(self, sent)))
@@ -219,9 +219,9 @@ impl ForwardQueue {
         }
         let tip = view.apply.tip().number;
         while self.next < pending.end() && self.sent_bytes < SENT_BYTES_MAX {
-            let place = self.next;
+            let position = self.next;
             self.next += 1;
-            if let Some(waiting) = pending.mark_forwarded(place, tip) {
+            if let Some(waiting) = pending.mark_forwarded(position, tip) {
                 let (envelope, config_seq) = (waiting.envelope.clone(), waiting.config_seq);
                 let kind = waiting.kind;
                 if leader == view.node.id() {
@@ -229,10 +229,10 @@ impl ForwardQueue {
                         envelope,
                         kind,
                         config_seq,
-                        own: Some(place),
+                        own: Some(position),
                     });
                 } else {
-                    self.forward(view, leader, place, envelope, config_seq, ctx);
+                    self.forward(view, leader, position, envelope, config_seq, ctx);
                 }
             }
         }
@@ -242,7 +242,7 @@ impl ForwardQueue {
         &mut self,
         view: View<'_>,
         leader: ConsenterId,
-        place: Arrival,
+        position: Arrival,
         envelope: Envelope,
         config_seq: ConfigSeq,
         ctx: &mut StepContext<'_>,
@@ -250,7 +250,7 @@ impl ForwardQueue {
         self.numbers += 1;
         let sent = ForwardedEnvelope {
             number: self.numbers,
-            place,
+            position,
             envelope,
             config_seq,
             is_seen: false,

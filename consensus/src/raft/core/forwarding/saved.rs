@@ -47,7 +47,7 @@ impl ForwardQueue {
     fn saved_envelopes(&self, pending: &PendingQueue) -> BTreeMap<Arrival, SavedEnvelope> {
         let mut left: BTreeMap<_, _> = pending
             .iter()
-            .map(|(place, waiting)| {
+            .map(|(position, waiting)| {
                 let left = SavedEnvelope {
                     envelope: waiting.envelope.clone(),
                     kind: waiting.kind,
@@ -56,11 +56,13 @@ impl ForwardQueue {
                     forwarded_at: waiting.forwarded_at,
                     state: EnvelopeState::Pending,
                 };
-                (place, left)
+                (position, left)
             })
             .collect();
         for sent in &self.sent {
-            let one = left.entry(sent.place).or_insert_with(|| resolved_envelope(sent));
+            let one = left
+                .entry(sent.position)
+                .or_insert_with(|| resolved_envelope(sent));
             one.number = Some(sent.number);
         }
         left
@@ -82,11 +84,11 @@ impl ForwardQueue {
     }
 
     fn restore_one(&mut self, pending: &mut PendingQueue, one: SavedEnvelope) {
-        let place = pending.end();
+        let position = pending.end();
         if let Some(number) = one.number {
             self.push(ForwardedEnvelope {
                 number,
-                place,
+                position,
                 envelope: one.envelope.clone(),
                 config_seq: one.config_seq,
                 is_seen: one.state == EnvelopeState::Ordered,
@@ -116,13 +118,13 @@ impl ForwardQueue {
         let unknown = pending
             .iter()
             .filter(|(_, one)| one.forwarded_at.is_some_and(|at| at.next() < number));
-        let places: Vec<_> = unknown.map(|(place, _)| place).collect();
+        let positions: Vec<_> = unknown.map(|(position, _)| position).collect();
         let mut tickets = Vec::new();
-        for place in &places {
-            self.note_seen(*place); // so that it is not retransmitted
-            tickets.extend(pending.remove(*place).and_then(|one| one.ticket));
+        for position in &positions {
+            self.note_seen(*position); // so that it is not retransmitted
+            tickets.extend(pending.remove(*position).and_then(|one| one.ticket));
         }
-        ctx.notice_given_up(places.len(), MAYBE_PRUNED);
+        ctx.notice_given_up(positions.len(), MAYBE_PRUNED);
         ctx.unknown(tickets, MAYBE_PRUNED);
     }
 }

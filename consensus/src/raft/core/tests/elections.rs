@@ -92,7 +92,7 @@ fn leader_without_majority_steps_down_and_logs_it() {
         panic!("expected no leader");
     };
     assert!(known_lost);
-    assert_eq!(reason, "1 of 3 consenters answer, 2 are needed");
+    assert_eq!(reason, "1 of 3 consenters are responding, 2 are needed");
     world.cut.clear();
     world.elect();
     assert_eq!(world.core(leader).intake(), Intake::Open);

@@ -24,7 +24,7 @@ fn each_invariant_violation_is_reported() {
     let next = observed(3, 2, 6, 1);
     for (bad, text) in [
         (observed(1, 1, 6, 3), "the term decreased from 2 to 1"),
-        (observed(2, 2, 6, 3), "votes for 1 and for 2 in term 2"),
+        (observed(2, 2, 6, 3), "voted for both 1 and 2 in term 2"),
         (observed(2, 1, 6, 1), "both 3 and 1 are leaders in term 2"),
         (observed(2, 1, 5, 3), "the commit index decreased from 6 to 5"),
         (

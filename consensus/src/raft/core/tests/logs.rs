@@ -5,7 +5,7 @@ use crate::wal::Identity;
 
 use super::*;
 
-/// Three members that make a checkpoint for each block.
+/// Returns three members that create a checkpoint after every block.
 fn three_that_keep_little() -> World {
     let mut world = World::of(&[1, 2, 3]);
     world.snapshot_interval = 1;
@@ -16,7 +16,7 @@ fn three_that_keep_little() -> World {
     world
 }
 
-/// Three members, of which one was down while more was ordered than a leader keeps.
+/// Returns a cluster and a member that was down until the leader had compacted the entries it needs.
 fn far_behind() -> (World, u64) {
     let mut world = three_that_keep_little();
     world.elect();
@@ -42,7 +42,7 @@ fn checkpoints_bound_the_log_on_disk_and_in_memory() {
     assert!(log.entries[0].index <= checkpoint.index);
 }
 
-/// Blocks of which checkpoints were made on `id`.
+/// Returns the block numbers of the checkpoints created on `id`.
 fn checkpoints(world: &World, id: u64) -> Vec<u64> {
     let notices = world.nodes[&id].notices.iter();
     let made = notices.filter_map(|notice| match notice {
@@ -200,12 +200,12 @@ fn lost_membership_block_is_fetched_again() {
 }
 
 #[test]
-fn a_crash_while_blocks_are_pulled_is_no_loss() {
+fn crash_during_block_fetch_is_not_log_loss() {
     let (mut world, behind) = far_behind();
     let others: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != behind).collect();
     world.start(behind).unwrap();
     for _ in 0..40 {
-        // Messages pass, blocks do not.
+        // Messages are delivered, but block fetches stall.
         let pulled = world.nodes[&behind].catch_up.is_some();
         if pulled {
             break;
@@ -222,7 +222,8 @@ fn a_crash_while_blocks_are_pulled_is_no_loss() {
     world.assert_no_fork();
 }
 
-/// Three members; one forwarded an envelope to the leader and was then cut off, while more was ordered than is kept.
+/// Returns a cluster in which one member forwarded an envelope and was then partitioned until the leader had compacted
+/// its log.
 fn handed_before_a_state_is_taken_over(is_ordered: bool) -> (World, u64, u64) {
     let mut world = three_that_keep_little();
     let leader = world.elect();
@@ -510,7 +511,7 @@ fn halting_single_member_orders_accepted_envelopes() {
 }
 
 #[test]
-fn a_failed_write_breaks_the_chain_and_leaves_its_envelopes_unknown() {
+fn failed_write_fails_chain_with_unknown_outcomes() {
     let mut world = World::running(&[1]);
     world.nodes.get_mut(&1).unwrap().is_ledger_slow = true;
     let tickets = ["a", "b"].map(|name| world.submit(1, name));
@@ -530,7 +531,7 @@ fn a_failed_write_breaks_the_chain_and_leaves_its_envelopes_unknown() {
 }
 
 #[test]
-fn a_block_that_does_not_link_to_the_ledger_is_a_fork() {
+fn block_not_linking_to_ledger_is_reported_as_fork() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let follower = world.follower();
@@ -542,7 +543,7 @@ fn a_block_that_does_not_link_to_the_ledger_is_a_fork() {
     world.submit(leader, "a");
     world.tick(1);
     let Some(Action::Errored(error)) = &world.nodes[&follower].ended else {
-        panic!("it wrote the block");
+        panic!("the block was written");
     };
     let text = error.to_string();
     assert!(

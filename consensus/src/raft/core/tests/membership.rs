@@ -42,7 +42,7 @@ fn consensus_type_update_carries_previous_raft_index() {
 }
 
 #[test]
-fn a_member_is_removed_and_the_chain_on_it_ends() {
+fn removed_member_stops_its_chain() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let gone = world.follower();
@@ -60,7 +60,7 @@ fn a_member_is_removed_and_the_chain_on_it_ends() {
 }
 
 #[test]
-fn a_leader_hands_over_before_it_is_removed() {
+fn leader_transfers_leadership_before_its_removal() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
@@ -99,7 +99,7 @@ fn a_rotated_certificate_keeps_the_id_and_changes_no_voters() {
 }
 
 #[test]
-fn a_lone_member_orders_its_own_rotation() {
+fn single_member_orders_its_own_certificate_rotation() {
     let mut world = World::running(&[1]);
     let mut list = consenters(&[1]);
     list[0].client_tls_cert = "renewed".into();
@@ -110,7 +110,7 @@ fn a_lone_member_orders_its_own_rotation() {
 }
 
 #[test]
-fn one_member_grows_to_two_while_the_second_is_not_up() {
+fn single_member_adds_second_member_that_is_down() {
     let mut world = World::running(&[1]);
     let ticket = world.reconfigure(1, consenters(&[1, 2]), "add 2");
     world.tick(1);
@@ -128,7 +128,7 @@ fn one_member_grows_to_two_while_the_second_is_not_up() {
 }
 
 #[test]
-fn a_new_leader_finishes_a_change_of_members() {
+fn new_leader_completes_pending_membership_change() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
@@ -185,7 +185,7 @@ fn revalidating_accepted_update_ignores_member_liveness() {
 }
 
 #[test]
-fn a_message_to_a_newer_id_ends_the_chain() {
+fn message_addressed_to_newer_id_stops_chain() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let message = protos::wire::raftpb::Message {
@@ -257,7 +257,7 @@ fn log_of_remaining_member_yields_consistent_voters() {
 }
 
 #[test]
-fn a_newcomer_that_makes_the_members_even_votes_before_it_has_the_log() {
+fn new_member_of_even_cluster_votes_without_log() {
     let mut world = World::running(&[1, 2, 3]);
     world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(3);

@@ -272,7 +272,7 @@ fn envelopes_with_stale_sender_id_are_ignored() {
 }
 
 #[test]
-fn a_dropped_envelope_leaves_no_hole_in_the_numbers() {
+fn dropped_envelope_leaves_no_sequence_gap() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.cut.insert((follower, leader));

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Three members that have ordered a few blocks, checkpoints among them.
+/// Returns three members that have ordered a few blocks and created checkpoints.
 fn ordered() -> World {
     let mut world = World::of(&[1, 2, 3]);
     world.snapshot_interval = 1000;
@@ -179,7 +179,7 @@ fn last_member_of_recreated_channel_drops_its_log() {
     assert_eq!(world.names(3).len(), 4);
 }
 
-/// Two of three removed the channel, the third may have the only copy.
+/// Two of three members removed the channel, so the third may have the only copy.
 #[test]
 fn a_majority_that_removed_the_channel_waits_for_the_blocks() {
     let mut world = ordered();
@@ -214,7 +214,7 @@ fn different_genesis_block_ignores_former_log() {
 
 /// The node was removed and added again, so the genesis block assigns it a former id.
 #[test]
-fn a_log_of_a_later_id_is_kept_until_the_blocks_give_that_id() {
+fn log_of_later_id_is_kept_until_ledger_catches_up() {
     let mut world = ordered();
     let node = world.follower();
     let identity = |world: &World| world.nodes[&node].log.identity.clone().unwrap();

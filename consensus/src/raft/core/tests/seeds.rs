@@ -47,7 +47,7 @@ fn snapshot_excludes_blocks_ahead_of_the_log() {
 
 /// Only one member has written the last block, and it has the longer log.
 #[test]
-fn a_block_that_only_the_removed_ledger_had_is_not_waited_for() {
+fn block_lost_with_removed_ledger_does_not_stall_rejoin() {
     let mut world = World::running(&[1, 2]);
     let (leader, other) = (world.leader().unwrap(), world.follower());
     world.order_large(leader, "a", 100);

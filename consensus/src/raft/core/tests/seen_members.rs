@@ -1,7 +1,7 @@
 use super::*;
 use crate::raft::core::seen_members::SeenMembers;
 
-/// Members 1 to `members`; all but the last have ordered `a`, and the last one was never there.
+/// Creates members 1 to `members`. All but the last have ordered `a`; the last has never started.
 fn without_the_last(members: u64) -> World {
     let names: Vec<_> = (1..=members).collect();
     let mut world = World::of(&names);
@@ -181,7 +181,7 @@ fn member_added_immediately_by_new_leader_counts_as_new() {
 }
 
 #[test]
-fn a_newcomer_votes_for_the_next_leader_although_it_has_not_caught_up_with_the_first() {
+fn new_member_votes_for_next_leader_before_catching_up() {
     let mut world = without_the_last(3);
     for count in 0..30 {
         world.order_large(1, &format!("e{count}"), 1000);
@@ -275,7 +275,7 @@ fn wiped_member_cannot_undo_committed_block() {
     assert!(world.core(holder).leads());
     world.cut_off(behind);
 
-    // The wiped member joins again with the genesis block. `holder` crashes once that has block 1.
+    // The wiped member rejoins with the genesis block. `holder` crashes once the wiped member has block 1.
     world.start(wiped).unwrap();
     while world.names(wiped).is_empty() {
         let works = [wiped, holder]

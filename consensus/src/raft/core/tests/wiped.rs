@@ -3,13 +3,13 @@
 use super::*;
 use crate::raft::core::seen_members::SeenMembers;
 
-/// Only the genesis block of `genesis` is left on `id`.
+/// Resets node `id` to the genesis block of the members in `genesis`.
 fn wipe(world: &mut World, id: u64, genesis: &[u64]) {
     world.crash(id);
     world.join(id, genesis);
 }
 
-/// Adds member `id` to the members below it, and starts it.
+/// Adds member `id` to the cluster of all lower ids, and starts it.
 fn grow(world: &mut World, id: u64) {
     let leader = world.elect();
     let members: Vec<_> = (1..=id).collect();
@@ -21,7 +21,7 @@ fn grow(world: &mut World, id: u64) {
     world.tick(2 * ELECTION);
 }
 
-/// Members 1 to 3, of which 1 and 2 are replaced by 4 and 5.
+/// Returns a cluster of members 1 to 3 after 1 and 2 were replaced by 4 and 5.
 fn others_replaced() -> World {
     let mut world = World::running(&[1, 2, 3]);
     grow(&mut world, 4);

@@ -104,7 +104,7 @@ impl Revalidate for Rules {
 }
 
 impl World {
-    /// A new channel of these members, none of them running.
+    /// Creates a channel with these members, without starting them.
     pub(super) fn of(names: &[u64]) -> Self {
         let genesis = block::next(
             BlockNumber(0),
@@ -136,7 +136,7 @@ impl World {
         world
     }
 
-    /// A node with the genesis block alone.
+    /// Adds a node that has only the genesis block.
     pub(super) fn join(&mut self, id: u64, names: &[u64]) {
         let metadata = BlockMetadata {
             consenter_ids: (1..=names.len() as u64).collect(),
@@ -169,7 +169,7 @@ impl World {
         self.nodes.insert(id, node);
     }
 
-    /// A node that pulled the blocks of another and has no log.
+    /// Adds a node that has the blocks of `source` but no log.
     pub(super) fn join_behind(&mut self, id: u64, source: u64) {
         self.join(id, &[id]);
         let (ledger, config) = (
@@ -289,7 +289,7 @@ impl World {
         self.step(id, newest);
     }
 
-    /// Nothing passes between a node and the others any more, in either direction.
+    /// Partitions a node from all other nodes, in both directions.
     pub(super) fn cut_off(&mut self, id: u64) {
         let others: Vec<_> = self.nodes.keys().copied().filter(|other| *other != id).collect();
         for other in others {
@@ -310,14 +310,14 @@ impl World {
         self.carry_out(id, actions);
     }
 
-    /// The channel is removed from a node, and joined again there with its genesis block.
+    /// Removes the channel from a node, then rejoins it with the genesis block.
     pub(super) fn rejoin(&mut self, id: u64) {
         self.remove(id);
         self.start(id).unwrap();
         self.run();
     }
 
-    /// The channel is removed from a node.
+    /// Removes the channel from a node.
     pub(super) fn remove(&mut self, id: u64) {
         self.crash(id);
         let node = self.nodes.get_mut(&id).unwrap();
@@ -347,7 +347,7 @@ impl World {
         }
     }
 
-    /// One tick for all, in which nothing is pulled by `id`.
+    /// Advances all nodes by one tick, without letting `id` fetch blocks.
     pub(super) fn tick_without_pulling(&mut self, id: u64) {
         let others: Vec<_> = self.nodes.keys().copied().collect();
         for other in &others {

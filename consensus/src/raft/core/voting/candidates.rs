@@ -1,8 +1,8 @@
 //! Decides whether a member without a log may vote because the number of members is even.
 //!
-//! Of 2k members a majority is k + 1. So k others hold every entry that this member helped to commit, and the remaining
-//! k - 1 are no majority with it. Without this exception, a channel that grows from one member to two could not elect a
-//! leader while the second is down.
+//! A majority of 2k members is k + 1. Every entry that this member helped to commit is therefore stored on k other
+//! members, and the remaining k - 1 cannot form a majority with this member. Without this exception, a channel that
+//! grows from one member to two could not elect a leader while the second is down.
 //!
 //! The argument needs the candidate to count votes among those same 2k members, and the ledger of a wiped member may
 //! end with any old config. So each vote request starts a comparison with the candidate's ledger:
@@ -11,8 +11,8 @@
 //! |---|---|
 //! | is longer | this member fetches the blocks, and compares again at the next request |
 //! | lacks this member's newest config block | no vote |
-//! | has a later block, or that is the genesis block | a vote at the next request, if the candidate's log is unchanged |
-//! | ends with that block | raft may still count the previous members. So this member counts itself: a vote only if k members, the candidate included, have requested votes with logs that are no newer than the candidate's; k + 1 of four or more if a member was ever removed |
+//! | has a later block, or that config block is the genesis block | this member votes at the next request, if the candidate's log is unchanged |
+//! | ends with that config block | raft may still use the previous membership, so this member checks the count: it votes only if k members, including the candidate, have requested votes with logs no newer than the candidate's (k + 1 if there are four or more members and one was ever removed) |
 //!
 //! Source: ADR 017.
 

@@ -13,7 +13,7 @@ use candidates::VerifiedCandidates;
 
 mod candidates;
 
-/// Whether this member may vote and campaign, and what it waits for.
+/// Whether this member may vote and campaign, or the reason why it may not yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VotingStatus {
     Voter,
@@ -25,7 +25,7 @@ pub(super) enum VotingStatus {
     WithoutLog,
     /// There is a leader, whose commit index is not known yet.
     CommitUnknown,
-    /// It votes once its log holds this entry, and an entry of the leader's term.
+    /// The member votes once its log contains this entry and an entry of the leader's term.
     CatchingUp(u64),
 }
 
@@ -52,7 +52,7 @@ impl VotingStatus {
 #[derive(Debug)]
 pub(super) struct VotingState {
     status: VotingStatus,
-    /// As written to the log.
+    /// The identity as stored in the log.
     identity: Identity,
     /// Initial state to continue with if the channel still exists.
     rejoin: Option<Box<Start>>,
@@ -158,8 +158,8 @@ impl VotingState {
         )
     }
 
-    /// The identity to write when this node stops being a member: a follower will bring the ledger ahead of the log,
-    /// and the id may return with a new certificate. None without a log.
+    /// Returns the identity to write when this node stops being a member, or `None` if it has no log. A follower will
+    /// advance the ledger past the log, and the id may return with a new certificate.
     pub(super) fn retired_identity(&self) -> Option<Identity> {
         let identity = self.identity.clone().followed();
         identity.filter(|_| self.is_persisted())
@@ -172,7 +172,7 @@ impl VotingState {
         }
     }
 
-    /// This node is new on an existing channel, or has lost its data.
+    /// Records that this node is new on an existing channel, or has lost its data.
     pub(super) fn join_existing(&mut self, ctx: &mut StepContext<'_>) {
         if self.status == VotingStatus::CheckingIfNew {
             self.status = VotingStatus::WithoutLog;

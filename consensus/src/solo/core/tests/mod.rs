@@ -205,7 +205,7 @@ fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
 }
 
 #[test]
-fn a_config_message_is_alone_and_pauses_intake_until_it_is_applied() {
+fn config_gets_own_block_and_pauses_intake_until_applied() {
     Transcript::run(include_str!("../../testdata/config.txt"));
 }
 

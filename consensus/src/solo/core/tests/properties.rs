@@ -29,7 +29,7 @@ fn moves() -> impl Strategy<Value = Vec<Move>> {
     prop::collection::vec(one, 0..300)
 }
 
-/// A block the core asked for.
+/// A block that the core has requested.
 struct Cut {
     number: BlockNumber,
     is_config: bool,

@@ -428,7 +428,7 @@ fn leader(cluster: &ClusterStatus) -> Option<Reason> {
         }
         Some(leader) if leader == cluster.id && active < cluster.quorum => {
             let text = format!(
-                "this node leads, but only {active} of {members} consenters answer, {} are needed",
+                "this node leads, but only {active} of {members} consenters are responding, {} are needed",
                 cluster.quorum
             );
             Some(Reason::blocking(Code::NoQuorum, text))

@@ -77,7 +77,7 @@ fn a_member_is_ready_while_a_leader_has_a_quorum() {
             vec![(Code::NoQuorum, true), (Code::MemberMissing, false)],
         ),
         (
-            member(None, &[1], Some("1 of 3 consenters answer, 2 are needed")),
+            member(None, &[1], Some("1 of 3 consenters are responding, 2 are needed")),
             vec![(Code::NoQuorum, true)],
         ),
         (
@@ -89,7 +89,11 @@ fn a_member_is_ready_while_a_leader_has_a_quorum() {
             vec![(Code::NotOrdering, true)],
         ),
         (
-            member(Some(2), &[1], Some("1 of 3 consenters answer, 2 are needed")),
+            member(
+                Some(2),
+                &[1],
+                Some("1 of 3 consenters are responding, 2 are needed"),
+            ),
             vec![(Code::NoQuorum, true), (Code::MemberMissing, false)],
         ),
     ] {
