@@ -235,7 +235,7 @@ fn module((name, version): (&str, Cursor<'_>)) -> Result<Module, YamlError> {
     let version_number = u32::try_from(number(&version)?);
     Ok(Module {
         name: name.to_owned(),
-        version: version_number.map_err(|_| version.wrong("there is no such version"))?,
+        version: version_number.map_err(|_| version.wrong("unknown version"))?,
     })
 }
 

@@ -150,7 +150,7 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
     cluster.leader_other_than(1).await;
     follower.expect(&submit(), &mut next);
     let errors = follower.end();
-    let told = format!("{second} delivers no more blocks; continuing with ");
+    let told = format!("{second} stopped delivering blocks; continuing with ");
     assert!(errors.contains(&told), "{errors}");
 
     let errors = fail(&connection, "deliver --from next --timeout 4s");
@@ -188,7 +188,7 @@ pub(crate) async fn submission_to_unresponsive_node_times_out() {
     file.orderers[0].address.clone_from(&address);
     file.write(&connection).expect("a connection file");
     let errors = fail(&connection, "broadcast --timeout 4s");
-    let waiting = format!("waiting for an answer from {address}; unanswered envelopes: 1");
-    let ended = format!("error: no answer from {address} within 4s; unanswered envelopes: 1");
+    let waiting = format!("waiting for a response from {address}; envelopes in flight: 1");
+    let ended = format!("error: no response from {address} within 4s; envelopes in flight: 1");
     assert!(errors.contains(&waiting) && errors.contains(&ended), "{errors}");
 }

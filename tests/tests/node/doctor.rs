@@ -68,7 +68,7 @@ async fn healthy_cluster_passes_and_consenters_are_dialled() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let shown = until(0, || ordain_doctor(&cluster));
     assert!(
-        shown.contains("3 of 3 consenters can be reached with the right certificate, 2 are needed"),
+        shown.contains("3 of 3 consenters are reachable with the correct certificate, 2 are needed"),
         "{shown}"
     );
     assert!(shown.contains("ok       clocks: within "), "{shown}");
@@ -92,7 +92,7 @@ async fn stopped_node_is_reported_with_quorum_impact() {
     );
     let node = finding(&shown, &format!("PROBLEM  node {gone}: "));
     assert!(node.contains("orderer doctor on that machine"), "{node}");
-    let quorum = finding(&shown, "channel fixture: 2 of 3 consenters can be reached");
+    let quorum = finding(&shown, "channel fixture: 2 of 3 consenters are reachable");
     assert!(
         quorum.contains("next: if one more fails, the channel stops"),
         "{quorum}"
@@ -116,7 +116,7 @@ async fn tls_mismatch_is_reported_with_both_certificates() {
     let cluster = with_another_pair().await;
     let shown = until(3, || ordain_doctor(&cluster));
     let place = format!(
-        "PROBLEM  consenter {} of fixture: the node presents a different key than the config has for it",
+        "PROBLEM  consenter {} of fixture: the node presents a different key than the one in the config",
         address(&cluster, 2)
     );
     let wrong = finding(&shown, &place);
@@ -183,7 +183,7 @@ async fn local_doctor_reports_membership_and_peers() {
             "this node in fixture: it is the consenter {}, with the certificates that the config has",
             address(&cluster, 0)
         ),
-        "3 of 3 consenters can be reached with the right certificate, 2 are needed".to_owned(),
+        "3 of 3 consenters are reachable with the correct certificate, 2 are needed".to_owned(),
         format!(
             "general listener {}: process {} (orderer) listens there",
             address(&cluster, 0),
@@ -202,7 +202,7 @@ async fn bft_member_is_recognised_by_enrolment_key() {
     let own = address(&cluster, 0);
     for part in [
         &format!("it is the consenter {own}, with the enrolment key that the config has"),
-        "4 of 4 consenters can be reached with the right certificate, 3 are needed",
+        "4 of 4 consenters are reachable with the correct certificate, 3 are needed",
     ] {
         assert!(shown.contains(part), "{part} in\n{shown}");
     }
@@ -415,7 +415,7 @@ async fn doctor_checks_bft_enrolment_key_and_quorum() {
         format!(
             "this node in fixture: it is the consenter {own}, with the enrolment key that the config has"
         ),
-        "4 of 4 consenters can be reached with the right certificate, 3 are needed".to_owned(),
+        "4 of 4 consenters are reachable with the correct certificate, 3 are needed".to_owned(),
         "\nnothing wrong was found\n".to_owned(),
     ] {
         assert!(shown.contains(&part), "{part} in\n{shown}");
@@ -439,7 +439,7 @@ async fn doctor_checks_bft_enrolment_key_and_quorum() {
         wrong.contains("next: give General.LocalMSPDir its old certificate"),
         "{wrong}"
     );
-    let quorum = finding(&shown, "channel fixture: 3 of 4 consenters can be reached");
+    let quorum = finding(&shown, "channel fixture: 3 of 4 consenters are reachable");
     assert!(
         quorum.contains("next: if one more fails, the channel stops"),
         "{quorum}"

@@ -137,7 +137,7 @@ fn solo_migrates_to_raft_despite_crash_and_adds_node() {
     let added = field.run(&format!(
         "ordain config add-consenter {second} --tls-cert orderer2/tls/server.crt {ADMIN}"
     ));
-    let warning = format!("warning: {second} does not follow mychannel yet");
+    let warning = format!("warning: {second} is not following mychannel yet");
     assert!(added.contains(&warning), "{added}");
     field.run("ordain channel fetch mychannel config -o newest.block");
     field.start(2);

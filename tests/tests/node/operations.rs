@@ -375,13 +375,13 @@ async fn unjoined_channel_is_reported_with_join_command() {
         "next: ordain channel join --block fixture.block -c {}\n",
         connection.display()
     );
-    let told = format!("PROBLEM channel fixture is on no node; {join}");
+    let told = format!("PROBLEM no node has joined channel fixture; {join}");
     let shown = until(&connection, "status", 3, &told);
     assert!(
         shown.ends_with("degraded: 1 of 1 node ready, 1 problem\n"),
         "{shown}"
     );
-    let told = format!("PROBLEM  channel fixture: it is on no node\n   {join}");
+    let told = format!("PROBLEM  channel fixture: no node has joined the channel\n   {join}");
     until(&connection, "doctor", 3, &told);
 }
 

@@ -233,7 +233,7 @@ fn killed_leader_loses_no_envelope() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--kill-leader", "--exit"]);
     assert_eq!(code, Some(0), "{text}");
-    let killed = between(&text, "killed    ", ", which led");
+    let killed = between(&text, "killed    ", ", the leader");
     let successor = between(&text, "leader    ", " leads in term");
     assert_ne!(killed, successor, "{text}");
     assert!(
@@ -251,7 +251,7 @@ fn killed_bft_leader_is_replaced_within_ten_seconds() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--consensus", "bft", "--kill-leader", "--exit"]);
     assert_eq!(code, Some(0), "{text}");
-    let killed = between(&text, "killed    ", ", which led in view");
+    let killed = between(&text, "killed    ", ", the leader in view");
     let successor = between(&text, "leader    ", " leads in view");
     assert_ne!(killed, successor, "{text}");
     let (_, seconds) = between(&text, " leads in view ", " s later")

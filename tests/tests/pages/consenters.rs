@@ -188,7 +188,7 @@ fn channel_stuck_with_wrong_identities_returns_to_raft() {
     let submit = format!("ordain config submit swapped.pb {AS_ADMIN} --yes");
     network.assert_fails(&submit, "the enrolment certificate of the node at");
     network.run(by_first_node);
-    network.run("until ordain doctor | grep -q '2 of 4 consenters can be reached'; do sleep 0.2; done");
+    network.run("until ordain doctor | grep -q '2 of 4 consenters are reachable'; do sleep 0.2; done");
     network.assert_fails("ordain doctor", "bft.md#wrong-identities");
 
     network.run("BFT_BLOCK=3");
@@ -309,11 +309,11 @@ fn solo_channel_is_refused_on_a_second_node() {
         "ordain genesis --channel alone --crypto crypto --node orderer1.example.com={first}"
     ));
     let join = "ordain channel join --block alone.block";
-    network.assert_fails(join, "2 nodes are to join it");
+    network.assert_fails(join, "2 nodes would join it");
     network.run(&format!("{join} -c first.json"));
     network.assert_fails(&format!("{join} -c second.json"), "has already joined it");
     network.join_unchecked(2, "alone.block");
-    network.assert_fails("ordain doctor", "it is a solo channel, but is on 2 nodes");
+    network.assert_fails("ordain doctor", "this solo channel exists on 2 nodes");
 }
 
 #[test]

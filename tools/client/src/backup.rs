@@ -20,7 +20,7 @@ use protos::{BlockNumber, SealedBlock};
 
 use crate::verify::{ChainVerifier, VerifyError};
 
-/// Others cannot read a new copy: the channel's policies decide who may read blocks.
+/// A new copy is readable only by its owner, because the channel's policies decide who may read blocks.
 const FILE_MODE: u32 = 0o600;
 const READ_BYTES: usize = 256 << 10;
 /// Longest record in bytes.
@@ -280,7 +280,9 @@ impl BlockCopy {
                 Err(HeadFault::Disk(source)) => return Err(self.disk(source)),
                 // After a power failure a file may end in zeros.
                 Err(HeadFault::NoRecord) if self.is_zero_from(offset, len)? => break,
-                Err(HeadFault::NoRecord) => return Err(self.broken(offset, "there is no block".to_owned())),
+                Err(HeadFault::NoRecord) => {
+                    return Err(self.broken(offset, "the file contains no blocks".to_owned()));
+                }
             };
             if let Err(what) = follows(last.as_ref(), self.first, &head.header) {
                 return Err(self.broken(offset, what));
@@ -423,7 +425,7 @@ mod tests {
 
     use super::*;
 
-    /// Blocks made by Fabric's orderers, including config blocks.
+    /// Blocks recorded from Fabric's orderers, including config blocks.
     fn chain() -> Vec<SealedBlock> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain/raft-three");
         let read = |number| fs::read(folder.join(format!("o1-{number:03}.block")));

@@ -120,14 +120,14 @@ pub mod channel {
         findings_beyond(config, tls, now, &[]).await
     }
 
-    /// Like [`findings`], without expiry warnings for the certificates in `told`.
+    /// Like [`findings`], without expiry warnings for the certificates in `reported`.
     pub async fn findings_beyond(
         config: &Bundle,
         tls: &ClientTls,
         now: SystemTime,
-        told: &[&Certificate],
+        reported: &[&Certificate],
     ) -> Vec<Finding> {
-        without_codes(channel::findings(config, tls, now, told, &RunningNodes::default()).await)
+        without_codes(channel::findings(config, tls, now, reported, &RunningNodes::default()).await)
     }
 }
 

@@ -73,7 +73,7 @@ impl Process {
 
     /// Does nothing if the process has exited.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        // The lock keeps others from reaping the process, after which its id could be reused.
+        // The lock prevents other threads from reaping the process, after which its id could be reused.
         let mut child = self.child.lock();
         if child.try_wait()?.is_some() {
             return Ok(());

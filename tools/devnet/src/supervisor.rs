@@ -23,7 +23,7 @@ const RUN_MIN: Duration = Duration::from_secs(5);
 /// Consecutive failed starts after which a node is not restarted.
 const FAILED_STARTS_MAX: u32 = 3;
 
-/// Several nodes that run the same program. Dropping it kills them.
+/// A set of nodes that run the same binary. Dropping the set kills them.
 pub struct Supervisor {
     program: PathBuf,
     nodes: Vec<SupervisedNode>,

@@ -39,7 +39,7 @@ use super::output;
 pub(super) struct Args {
     /// Files to submit, each as one envelope; without files, the lines of standard input.
     files: Vec<PathBuf>,
-    /// Send the files as they are: signed, serialized envelopes.
+    /// Send the files unchanged; they must be signed, serialized envelopes.
     #[arg(long, requires = "files")]
     raw: bool,
     /// When to acknowledge an envelope [default: the node's setting].
@@ -275,7 +275,8 @@ impl Receiver {
         let (from, late) = (&self.from, sent.max(self.answered).elapsed());
         if let Some(time_max) = self.time_max.filter(|time_max| late >= *time_max) {
             self.name_unanswered();
-            let message = format!("no answer from {from} within {time_max:?}; unanswered envelopes: {count}");
+            let message =
+                format!("no response from {from} within {time_max:?}; envelopes in flight: {count}");
             return Err(Failure::new(message).hint(
                 "they may or may not be ordered: search for their ids with ordain find before sending them \
                  again; ordain status shows whether the nodes are healthy",
@@ -283,7 +284,7 @@ impl Receiver {
         }
         if late >= NOTICE_DELAY && !self.is_reported {
             eprintln!(
-                "waiting for an answer from {from}; unanswered envelopes: {count}; ordain status shows \
+                "waiting for a response from {from}; envelopes in flight: {count}; ordain status shows \
                  whether the nodes are healthy"
             );
             self.is_reported = true;

@@ -75,14 +75,14 @@ async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let missing = status.missing_channel.iter();
     findings.extend(missing.map(|name| {
         let place = format!("channel {name}");
-        Finding::problem(Code::ChannelMissing, place, "it is on no node")
+        Finding::problem(Code::ChannelMissing, place, "no node has joined the channel")
             .with_next(nodes.join_command(options))
     }));
     findings.extend(of_configs);
     Ok(Diagnosis { findings })
 }
 
-/// Solo channels on several nodes, and the other findings for each channel, by the newest config of any node.
+/// Reports solo channels that exist on several nodes, and checks each channel using the newest config from any node.
 async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Finding>, Vec<Finding>), Failure> {
     let anonymous = ClientTls::for_authorities([], None).map_err(Failure::new)?;
     let tls = nodes.tls.as_ref().unwrap_or(&anonymous);
@@ -112,7 +112,7 @@ async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Findi
     Ok((solo, findings))
 }
 
-/// A problem if several `nodes` have a solo channel.
+/// Reports a problem if a solo channel exists on several `nodes`.
 fn of_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
     (config.orderer().consensus_type.kind == SOLO && nodes.len() > 1).then(|| {
         let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
@@ -120,7 +120,7 @@ fn of_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
             Code::SoloOnSeveralNodes,
             format!("channel {}", config.channel_id()),
             format!(
-                "it is a solo channel, but is on {} nodes, and each orders a chain of its own: {}",
+                "this solo channel exists on {} nodes, and each orders a separate chain: {}",
                 names.len(),
                 names.join(", ")
             ),

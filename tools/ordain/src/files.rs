@@ -19,7 +19,7 @@ const INPUT_BYTES_MAX: u64 = 256 << 20;
 
 const STDOUT: &str = "/dev/stdout";
 
-/// Where a command reads its input; standard input when no file is given.
+/// The input of a command; standard input by default.
 #[derive(Debug, clap::Args)]
 pub(super) struct Input {
     /// File to read; standard input if not given.
@@ -27,7 +27,7 @@ pub(super) struct Input {
     input: Option<PathBuf>,
 }
 
-/// Where a command writes its result; standard output when no file is given.
+/// The output of a command; standard output by default.
 #[derive(Debug, clap::Args)]
 pub(super) struct Output {
     /// File to write, only on success; standard output if not given.

@@ -57,7 +57,7 @@ impl Args {
         if service == DeliverService::Orderer {
             let confirmed = confirm(&file, place, &self.id);
             Wait::default()
-                .until("the proof of the block", confirmed)
+                .until("verification of the block", confirmed)
                 .await??;
         }
         let Location { block, envelope } = place;
@@ -129,7 +129,7 @@ async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Lo
     match index.find_prefix(id, height)? {
         Lookup::Unique(location) => Ok(location),
         Lookup::Ambiguous => {
-            Err(Failure::new(format!("several ids start with {id}")).hint("give more digits"))
+            Err(Failure::new(format!("several ids start with {id}")).hint("specify a longer prefix"))
         }
         Lookup::Missing => Err(Failure::new(format!(
             "the id was not found in the blocks up to {}",

@@ -119,7 +119,7 @@ fn listed(
 ) -> Result<Vec<NodeAccess>, Failure> {
     let count = operations.len().max(admins.len());
     if count == 0 {
-        return Err(Failure::usage("no node is given").hint(
+        return Err(Failure::usage("no node specified").hint(
             "give a connection file with -c, or listeners of nodes with --operations and --admin; the orderer \
              logs the address of its operations listener",
         ));
@@ -160,7 +160,7 @@ fn of_file(file: &ConnectionFile, tls: TlsArgs) -> Result<Nodes, Failure> {
     });
     let access = nodes.collect::<Result<Vec<_>, Failure>>()?;
     if access.is_empty() {
-        return Err(Failure::usage("the connection file names no orderer"));
+        return Err(Failure::usage("the connection file lists no orderers"));
     }
     Ok(Nodes {
         access,

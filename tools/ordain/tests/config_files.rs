@@ -218,7 +218,7 @@ fn update_for_another_config_reports_mismatch() {
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
     assert!(
-        text.contains("does not fit config 0") && text.contains("/Channel/Orderer/BatchSize"),
+        text.contains("does not apply to config 0") && text.contains("/Channel/Orderer/BatchSize"),
         "{text}"
     );
 }

@@ -339,7 +339,7 @@ fn missing_file_exits_1_with_hint() {
     }
 }
 
-/// An identity, and a connection to a node that does not run.
+/// Creates an identity, and a connection file for a node that is not running.
 fn write_connection(folder: &Path) {
     let made = ordain(folder, &["crypto", "--org", "A:a.test"]);
     assert!(made.status.success(), "{}", text(&made.stderr));

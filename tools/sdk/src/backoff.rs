@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn jitter_at_most_doubles_a_pause() {
+    fn jitter_at_most_doubles_the_delay() {
         let pause = Duration::from_secs(1);
         assert!((0..1000).all(|_| (pause..=2 * pause).contains(&with_jitter(pause))));
     }

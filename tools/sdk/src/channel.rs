@@ -168,8 +168,7 @@ impl Channel {
         if let Some(mut chain) = trust.and_then(|trust| trust.before(newest.next())).cloned() {
             let (reader, silence) = (self.reader(&connection), self.options.silence);
             let proven = timeout(silence, advance(&mut chain, newest, &reader, silence)).await;
-            proven
-                .map_err(|_| NodeError::Temporary("the newest block was not proven in time".to_owned()))??;
+            proven.map_err(|_| NodeError::Temporary("timed out verifying the newest block".to_owned()))??;
         }
         Ok(newest.next().0)
     }

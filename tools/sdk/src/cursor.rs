@@ -68,7 +68,7 @@ impl Cursor {
         self.place.as_ref()
     }
 
-    /// Saves `place`, durable when this returns: writes a new file, syncs it, and renames it.
+    /// Saves `place` durably: writes a new file, syncs it, and renames it.
     pub(crate) fn save(&mut self, place: Place) -> Result<(), Error> {
         if self.place.as_ref() == Some(&place) {
             return Ok(());

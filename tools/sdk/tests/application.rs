@@ -282,7 +282,7 @@ async fn existing_blocks_are_marked_stale_without_consensus() {
     }
     assert!(transactions.may_be_stale());
     assert_eq!(client.height().await.unwrap(), 3);
-    // New blocks come as soon as the channel orders again.
+    // New blocks arrive as soon as ordering resumes.
     orderer.is_idle.store(false, Ordering::SeqCst);
     submit(address, 1).await;
     assert_eq!(transactions.next().await.unwrap().unwrap().data, "0");

@@ -95,7 +95,7 @@ async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(
             Err(error) if error.is_in_use() => ask_for_records(agent, name, &copy).await?,
             Err(error) => return Err(error.into()),
         }
-        // The records hold the money, so they are kept even if the state is corrupt.
+        // The records control the funds, so they are kept even if the state is corrupt.
         if let Err(error) = save_state(agent, config, channel, &folder.join(SNAPSHOT)).await {
             let folder = folder.display();
             output::warn(&[format!(

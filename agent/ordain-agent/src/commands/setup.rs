@@ -236,7 +236,7 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
     )
 }
 
-/// Only a warning, since signing asks no agent or node, and the config may have changed since the genesis block.
+/// Only a warning, because signing contacts no agent or node, and the config may have changed since the genesis block.
 fn warn_of_signer(genesis: &SealedBlock, creator: &[u8]) {
     let config = genesis
         .decode()

@@ -159,7 +159,7 @@ async fn rebuild(agent: &AgentArgs, force: bool, yes: bool) -> Result<(), Failur
     }
     for (name, file) in files.iter().filter(|(_, file)| force && file.exists()) {
         let notice = format!(
-            "{} has the whole state of channel {name}; it cannot be rebuilt if the orderers have pruned any block",
+            "{} contains the entire state of channel {name}; it cannot be rebuilt if the orderers have pruned any block",
             file.display()
         );
         cli::prompt::confirm_loss(yes, &notice, "delete it", "nothing was deleted")?;
@@ -191,7 +191,10 @@ async fn check_chain(connection: &ConnectionFile) -> Result<(), Failure> {
         ),
     };
     let channel = &connection.channel;
-    Err(Failure::new(format!("the state of channel {channel} is not deleted: {reason}")).hint(hint))
+    Err(Failure::new(format!(
+        "the state of channel {channel} was not deleted: {reason}"
+    ))
+    .hint(hint))
 }
 
 /// Returns false if the file does not exist.

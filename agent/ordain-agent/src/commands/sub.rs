@@ -66,7 +66,7 @@ impl Args {
             } => {
                 let id = payment_channels::find(api, &channel, &with).await?.id;
                 let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(id.clone()), limit);
-                waiting.until_possible("the sub-channel is not opened").await?;
+                waiting.until_possible("the sub-channel was not opened").await?;
                 let request = OpenSubChannelRequest {
                     channel,
                     id,
@@ -82,7 +82,7 @@ impl Args {
                 let found = payment_channels::find(api, &channel, &with).await?;
                 let mut waiting =
                     CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), limit);
-                waiting.until_possible("the sub-channel is not settled").await?;
+                waiting.until_possible("the sub-channel was not settled").await?;
                 let request = SubChannelRequest {
                     channel,
                     sub: choose(&found, &sub)?,

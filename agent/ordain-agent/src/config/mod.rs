@@ -266,7 +266,7 @@ fn partners(assembly: &mut Assembly<'_>) -> BTreeMap<String, String> {
                 if first.is_none() {
                     continue;
                 }
-                format!("Channel.Partners has {name} twice")
+                format!("Channel.Partners lists {name} twice")
             }
         };
         assembly.problem("Channel.Partners", what);

@@ -1,4 +1,4 @@
-//! The section `Relay`: metered services that this member sells, and its gateway to those of others.
+//! The `Relay` section: metered services that this member sells, and its gateway to other members' services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -146,7 +146,7 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
             continue;
         }
         if services.insert(name.to_owned(), back_end).is_some() {
-            assembly.problem("Relay.Services", format!("Relay.Services has {name} twice"));
+            assembly.problem("Relay.Services", format!("Relay.Services lists {name} twice"));
         }
     }
     services
@@ -173,7 +173,7 @@ fn lowest_prices(
         } else {
             assembly.problem(
                 PATH,
-                format!("{PATH} has {name}, which Relay.Services does not have"),
+                format!("{PATH} lists {name}, which is not in Relay.Services"),
             );
         }
     }
@@ -463,7 +463,7 @@ Relay:
             "Relay.Services has 'maps=ftp://maps'",
             "Relay.Services has 'routes=http://r/?…', but the URL has a query",
             "Relay.LowestPrices has 'weather=much'",
-            "Relay.LowestPrices has tides",
+            "Relay.LowestPrices lists tides",
             "Relay.IdleTime is 0",
             "others could spend the account's money",
             "Relay.Gateway.Suppliers has 'shop': an account has 64 hexadecimal digits",

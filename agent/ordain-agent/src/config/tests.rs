@@ -89,7 +89,7 @@ fn invalid_addresses_are_reported() {
     for part in [
         "Channel.ListenAddress is 'here'",
         "Channel.Partners has 'south'",
-        "Channel.Partners has a twice",
+        "Channel.Partners lists a twice",
         "Channel.Guards has 'x:'",
     ] {
         assert!(report.contains(part), "no {part:?} in {report}");

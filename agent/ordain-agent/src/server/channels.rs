@@ -124,7 +124,7 @@ impl Channels {
         match self.running.values().next() {
             Some(only) if name.is_empty() && self.running.len() + self.broken.len() == 1 => Ok(only),
             _ if name.is_empty() => Err(Status::invalid_argument(format!(
-                "this agent follows several channels; name one of them: {names}"
+                "this agent follows several channels; specify one of them: {names}"
             ))),
             _ => Err(Status::not_found(format!(
                 "this agent does not follow channel {name}; it follows {names}"

@@ -172,14 +172,14 @@ mod tests {
         assert_eq!(redeem("eur", 1, "an account at the bank"), Ok(()));
         let contract = format!("0x{}", "07".repeat(20));
         let zero = format!("0x{}", "0".repeat(40));
-        for (amount, to, told) in [
+        for (amount, to, expected) in [
             (100, GOOD.replace("6053", "6063"), "checksum"),
             (100, contract, "the escrow contract itself"),
             (100, zero, "zero address"),
             (99, GOOD.to_owned(), "the smallest redemption of eth is 100"),
         ] {
             let error = redeem("eth", amount, &to).unwrap_err();
-            assert!(error.contains(told), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

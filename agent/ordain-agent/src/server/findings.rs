@@ -399,9 +399,9 @@ mod tests {
             unknown_name: Some("ShpoMSP".to_owned()),
             ..good()
         };
-        let (severity, told) = worst(&mistyped);
+        let (severity, text) = worst(&mistyped);
         assert_eq!(severity, Severity::Warning);
-        assert!(told.contains("the setup names ShpoMSP"), "{told}");
+        assert!(text.contains("the setup names ShpoMSP"), "{text}");
     }
 
     #[test]
@@ -472,7 +472,7 @@ mod tests {
             envelope_limit: checks::envelope_limit(64 << 10).err(),
             ..good()
         };
-        for (snapshot, severity, told) in [
+        for (snapshot, severity, text) in [
             (narrow, Severity::Warning, "would never be ordered"),
             (made_up, Severity::Problem, "stakes have 7 eur, and should have 5"),
             (fast, Severity::Problem, "clock runs faster than its interval"),
@@ -498,7 +498,7 @@ mod tests {
         ] {
             let (found, what) = worst(&snapshot);
             assert_eq!(found, severity, "{what}");
-            assert!(what.contains(told), "{what}");
+            assert!(what.contains(text), "{what}");
             let findings = snapshot.findings("trade");
             assert!(
                 findings

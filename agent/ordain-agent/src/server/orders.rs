@@ -161,7 +161,7 @@ mod tests {
         }
     }
 
-    /// The first order's caller has given up, so a retry would be executed twice.
+    /// The first order's caller has disconnected, so a retry would be executed twice.
     #[test]
     fn duplicate_of_a_pending_order_is_detected() {
         let transfer = open("transfer", "south", 5, "rent");

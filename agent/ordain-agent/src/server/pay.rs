@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn every_payment_in_rejected_message_gets_the_error() {
         let answer = refused(2, "no such payment channel");
-        let told = answer.results.iter().map(|result| result.error.as_str());
-        assert_eq!(told.collect::<Vec<_>>(), ["no such payment channel"; 2]);
+        let errors = answer.results.iter().map(|result| result.error.as_str());
+        assert_eq!(errors.collect::<Vec<_>>(), ["no such payment channel"; 2]);
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct PendingPayments(Mutex<Entries>);
 #[derive(Default)]
 struct Entries {
     next: u64,
-    /// Each with the id of its payment channel, oldest first.
+    /// The payments with their payment channel ids, oldest first.
     payments: BTreeMap<u64, (Bytes, Payment)>,
 }
 

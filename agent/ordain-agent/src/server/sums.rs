@@ -12,7 +12,7 @@ use tokio::time::timeout;
 /// The check reads every account, which takes seconds if there are millions.
 const CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
-/// The sums that were wrong in the last check.
+/// The sums that did not match in the last check.
 #[derive(Debug, Default)]
 pub(crate) struct SumsCheck(Mutex<Vec<WrongSum>>);
 

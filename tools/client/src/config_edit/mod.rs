@@ -169,7 +169,7 @@ pub enum EditError {
         reason: String,
     },
     /// Only solo channels can be converted to raft.
-    #[error("{path} is {kind:?}; only solo channels can be moved to etcdraft")]
+    #[error("{path} is {kind:?}; only solo channels can be migrated to etcdraft")]
     NotSolo {
         /// The value with the type.
         path: String,
@@ -213,7 +213,7 @@ pub enum EditError {
         source: configtx::identity::CertificateError,
     },
     /// The last consenter cannot be removed.
-    #[error("{path}: {address} is the last consenter; a channel needs one")]
+    #[error("{path}: cannot remove the last consenter, {address}")]
     LastConsenter {
         /// The value with the consenters.
         path: String,

@@ -10,7 +10,7 @@ use super::group::Group;
 /// Sets the policy at `path`, such as `/Channel/Application/Org1MSP/Writers`. A new one gets the `mod_policy`
 /// `Admins`.
 ///
-/// An existing one keeps its `mod_policy`.
+/// An existing policy keeps its `mod_policy`.
 pub fn set_policy(mut config: Config, path: &str, policy: Policy) -> Result<Config, EditError> {
     let (groups, name) = split(path)?;
     let parent = Group::find(&mut config, &groups)?;

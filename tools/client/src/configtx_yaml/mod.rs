@@ -70,7 +70,7 @@ impl ConfigtxFile {
     /// Reads and checks `file`. `variables` override its values.
     ///
     /// # Errors
-    /// The file is missing, empty or not YAML, or has an invalid key or value.
+    /// Returns an error if the file is missing, empty or not YAML, or has an invalid key or value.
     pub fn read(file: &Path, variables: Variables<'_>) -> Result<Self, ConfigtxError> {
         Self::of_document(&yaml::read(file)?, variables)
     }
@@ -95,7 +95,8 @@ impl ConfigtxFile {
     /// Reads the profile `name` with all files it names.
     ///
     /// # Errors
-    /// There is no such profile, it is incomplete or inconsistent, or a file is missing or unusable.
+    /// Returns an error if the profile is missing, incomplete or inconsistent, or a referenced file is missing or
+    /// unusable.
     pub fn profile(&self, name: &str) -> Result<ReadProfile, ConfigtxError> {
         let Some(section) = self.root.profiles.get(name) else {
             return Err(ConfigtxError::NoProfile {
@@ -116,7 +117,7 @@ impl ConfigtxFile {
     /// else an application organisation.
     ///
     /// # Errors
-    /// As for a profile. A section `Orderer` at the top level must be complete as well.
+    /// Fails in the same cases as reading a profile. A top-level `Orderer` section must also be complete.
     pub fn organization(&self, name: &str) -> Result<DescribedOrganization, ConfigtxError> {
         if let Some(orderer) = &self.root.orderer {
             convert::check_orderer(orderer).map_err(|fault| self.at(fault))?;

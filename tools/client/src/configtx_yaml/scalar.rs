@@ -58,7 +58,7 @@ impl Scalar<'_> {
         }
     }
 
-    /// As an integer, or a size such as `512kb` or `99 MB`.
+    /// Converts to an integer, also accepting sizes such as `512kb` or `99 MB`.
     pub(super) fn size(&self) -> Option<i128> {
         match self.infer() {
             InferredScalar::Text => self.whole().or_else(|| size(self.text)),
@@ -66,7 +66,7 @@ impl Scalar<'_> {
         }
     }
 
-    /// As a bool; also a number, where 0 is false, or `t`, `f` and similar. Not `yes`, `no`, `on`, `off`.
+    /// Converts to a bool. Accepts numbers (0 is false), `t`, `f` and similar, but not `yes`, `no`, `on` or `off`.
     pub(super) fn bool(&self) -> Option<bool> {
         match self.infer() {
             InferredScalar::Bool(value) => Some(value),
@@ -80,7 +80,7 @@ impl Scalar<'_> {
         }
     }
 
-    /// As a duration: `1m30s`, or a number of nanoseconds.
+    /// Converts to a duration, from `1m30s` or a number of nanoseconds.
     pub(super) fn duration(&self) -> Option<GoDuration> {
         match self.infer() {
             InferredScalar::Text => self.text.parse().ok(),
@@ -88,7 +88,7 @@ impl Scalar<'_> {
         }
     }
 
-    /// As a string. Plain numbers are normalised: `0x10` becomes `16`.
+    /// Converts to a string. Plain numbers are normalised: `0x10` becomes `16`.
     pub(super) fn text(&self) -> String {
         match self.infer() {
             InferredScalar::Bool(value) => u8::from(value).to_string(),

@@ -11,7 +11,7 @@ section! {
     /// The whole file.
     Root {
         organizations: Vec<Organization> = "Organizations",
-        /// By level. Profiles refer to them by alias.
+        /// Capabilities for each level. Profiles refer to them by alias.
         capabilities: Names<Names<bool>> = "Capabilities",
         application: Option<Application> = "Application",
         orderer: Option<Orderer> = "Orderer",
@@ -21,7 +21,7 @@ section! {
 }
 
 section! {
-    /// A profile, or in `Channel` its defaults.
+    /// A profile, or the profile defaults in the `Channel` section.
     Profile {
         consortium: Text = "Consortium",
         capabilities: Names<bool> = "Capabilities",

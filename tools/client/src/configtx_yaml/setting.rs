@@ -57,7 +57,7 @@ impl Fault {
 pub(super) struct Setting<'a> {
     pub(super) at: ValuePosition,
     given: ValueSource<'a>,
-    /// The variable that could override it; none inside lists.
+    /// The environment variable that can override this value; `None` inside lists.
     variable_name: Option<String>,
     variables: Variables<'a>,
 }

@@ -333,7 +333,7 @@ fn profile_without_orderer_section_is_rejected() {
 }
 
 #[test]
-fn members_and_options_must_fit_the_type() {
+fn members_and_options_must_match_consensus_type() {
     let member = "Host: h, Port: 1, ClientTLSCert: c, ServerTLSCert: s";
     let cases = [
         (
@@ -470,7 +470,7 @@ fn idemix_organisation_gets_public_keys_without_the_signer() {
 }
 
 #[test]
-fn a_top_level_orderer_must_be_complete_when_an_organisation_is_printed() {
+fn printing_an_organisation_requires_complete_orderer_section() {
     let text = "Orderer: {OrdererType: BFT}\nOrganizations: [{Name: A, SkipAsForeign: true}]\n";
     let error = read(text, &[])
         .unwrap()

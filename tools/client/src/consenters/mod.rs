@@ -71,7 +71,7 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<S
     let mut warnings = Vec::new();
     for fault in consenters::check_update(old, new, now)? {
         if is_bft_tls_fault(new, &fault) {
-            warnings.push(format!("{fault}. Its node must use a renewed one"));
+            warnings.push(format!("{fault}. The node must use a renewed certificate"));
             continue;
         }
         if !fault.problem.is_revocation() {

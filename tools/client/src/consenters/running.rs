@@ -58,7 +58,7 @@ pub struct RunningNode {
 /// An entry that does not have the key of the node at its address.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error(
-    "the node at {} does not order with its consenter entry: the entry has {}",
+    "the node at {} does not order with the keys in its consenter entry: the entry has {}",
     address(entry),
     describe(certificate, owner.as_deref())
 )]
@@ -178,13 +178,14 @@ impl RunningNodes {
         join_all(unknown.map(|node| read_signer(node, tls, signer, number))).await;
     }
 
-    /// The node at the entry's address; or else, as that address may be unreachable from here, the node with its TLS key.
+    /// Returns the node at the entry's address, or else the node with the entry's TLS key, because the address may be
+    /// unreachable from this host.
     pub fn of(&self, entry: &Consenter) -> Option<&RunningNode> {
         let by_key = || Some(&self.0[self.with_server_key(&entry.server_tls_cert)?]);
         self.at(&address(entry)).or_else(by_key)
     }
 
-    /// The entries of `config` by which the other members would not recognise their nodes.
+    /// Returns the entries of `config` that do not match the keys of their nodes.
     pub fn mismatches(&self, config: &Bundle) -> Vec<Mismatch> {
         let is_bft = config.orderer().is_bft();
         let entries = entries(config).into_iter();
@@ -229,7 +230,7 @@ impl RunningNodes {
                 .is_some_and(|node| !node.unreachable.contains(&address))
         };
         let is_elsewhere = |entry: &&Consenter| !is_reached(entry) && self.of(entry).is_some();
-        // If the existing consenters cannot be reached at their addresses from here, that proves nothing about a new one.
+        // If the existing consenters are unreachable from this host too, an unreachable new address is inconclusive.
         let reaches_existing = before.is_empty() || before.iter().any(|entry| is_reached(&entry));
         if !reaches_existing || before.iter().any(|entry| is_elsewhere(&entry)) {
             return Ok(Vec::new());

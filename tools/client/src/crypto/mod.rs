@@ -316,7 +316,7 @@ fn make_beside(
     outcome.map(|()| paths)
 }
 
-/// Renames `folder`, and adds both names to `aside`.
+/// Renames `folder`, and records the old and new names in `aside`.
 fn set_aside(folder: &Path, aside: &mut Vec<(PathBuf, PathBuf)>) -> Result<(), CryptoError> {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
     let names = std::iter::once(format!("{name}.old")).chain((2_u32..).map(|n| format!("{name}.old{n}")));

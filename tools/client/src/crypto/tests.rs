@@ -122,7 +122,7 @@ fn failure_leaves_files_unchanged() {
     let root = tempfile::tempdir().unwrap();
     let now = SystemTime::now();
     make(root.path(), &[org("a.test")], now).unwrap();
-    // A file in the place of a folder makes writing fail half-way.
+    // A file where a folder is expected makes the write fail partway.
     std::fs::write(root.path().join("peerOrganizations"), "").unwrap();
     let before = contents(root.path());
     let peers = OrgSpec::new(OrgKind::Peer, "p.test", KeyType::P256);

@@ -27,12 +27,12 @@ use crate::tls::ClientTls;
 const EXPIRY_TIME: Duration = Duration::from_hours(30 * 24);
 
 /// Connects to all consenters of `config` with the certificate of `tls`, and compares the enrolment certificates in a BFT config with
-/// the keys of `nodes`. Omits expiry warnings for the certificates in `told`, which the nodes [report](super::nodes::expiring) themselves.
+/// the keys of `nodes`. Omits expiry warnings for the certificates in `reported`, which the nodes [report](super::nodes::expiring) themselves.
 pub async fn findings(
     config: &Bundle,
     tls: &ClientTls,
     now: SystemTime,
-    told: &[&NodeCertificate],
+    reported: &[&NodeCertificate],
     nodes: &RunningNodes,
 ) -> Vec<Finding> {
     let channel = config.channel_id();
@@ -50,19 +50,27 @@ pub async fn findings(
                 IdentifiedBy::Enrolment,
             )
         }
-        Ok(Consenters::Solo) => return vec![Finding::ok(place, "ordered by one node alone (solo)")],
+        Ok(Consenters::Solo) => return vec![Finding::ok(place, "ordered by a single node (solo)")],
         Err(error) => {
             return vec![Finding::problem(
                 Code::InvalidConfig,
                 place,
-                format!("its config: {error}"),
+                format!("invalid channel config: {error}"),
             )];
         }
     };
     let authorities = authorities(config);
-    let dialled = consenters
-        .iter()
-        .map(|consenter| look_at(channel, consenter, identified_by, tls, &authorities, told, now));
+    let dialled = consenters.iter().map(|consenter| {
+        check_consenter(
+            channel,
+            consenter,
+            identified_by,
+            tls,
+            &authorities,
+            reported,
+            now,
+        )
+    });
     let mut dialled = join_all(dialled).await;
     for (address, what) in wrong_identities(config, nodes) {
         for report in dialled.iter_mut().filter(|report| report.address == address) {
@@ -115,7 +123,7 @@ fn with_tls(member: BftConsenter) -> Consenter {
 
 fn of_quorum(place: String, good: usize, quorum: usize, members: usize) -> Finding {
     let what = format!(
-        "{good} of {members} consenters can be reached with the right certificate, {quorum} are needed"
+        "{good} of {members} consenters are reachable with the correct certificate, {quorum} are needed"
     );
     if good < quorum {
         return Finding::problem(Code::QuorumLost, place, what);
@@ -169,13 +177,13 @@ fn key_mismatch_advice(address: &str, can_order: bool) -> String {
     )
 }
 
-async fn look_at(
+async fn check_consenter(
     channel: &ChannelId,
     consenter: &Consenter,
     identified_by: IdentifiedBy,
     tls: &ClientTls,
     authorities: &[Vec<u8>],
-    told: &[&NodeCertificate],
+    reported: &[&NodeCertificate],
     now: SystemTime,
 ) -> ConsenterReport {
     let text = host_port(&consenter.host, consenter.port);
@@ -183,7 +191,7 @@ async fn look_at(
     let has_pinned_key = identified_by == IdentifiedBy::TlsKey;
     let mut looked = ConsenterReport {
         findings: if has_pinned_key {
-            in_config(&place, &text, consenter, told, now)
+            in_config(&place, &text, consenter, reported, now)
         } else {
             Vec::new()
         },
@@ -215,9 +223,9 @@ async fn look_at(
     looked.findings.extend(problems);
     if looked.is_good && looked.findings.is_empty() {
         let what = if has_pinned_key {
-            "answers, with the certificate that the config has for it"
+            "reachable, with the certificate listed in the config"
         } else {
-            "answers, with a certificate that other orderers accept"
+            "reachable, with a certificate that other orderers accept"
         };
         looked.findings.push(Finding::ok(place, what));
     }
@@ -233,11 +241,11 @@ fn is_renewed(consenter: &Consenter, shown: &Shown, now: SystemTime) -> bool {
 }
 
 /// Whether a node has warned of this certificate.
-fn has_warning(certificate: &Certificate, told: &[&NodeCertificate]) -> bool {
+fn has_warning(certificate: &Certificate, reported: &[&NodeCertificate]) -> bool {
     let end = Timestamp::try_from(certificate.expires_at()).map(|end| end.to_string());
-    let mut told = told.iter();
-    told.any(|told| {
-        told.subject == certificate.subject() && end.as_ref().is_ok_and(|end| *end == told.not_after)
+    let mut reported = reported.iter();
+    reported.any(|reported| {
+        reported.subject == certificate.subject() && end.as_ref().is_ok_and(|end| *end == reported.not_after)
     })
 }
 
@@ -246,7 +254,7 @@ fn in_config(
     place: &str,
     address: &str,
     consenter: &Consenter,
-    told: &[&NodeCertificate],
+    reported: &[&NodeCertificate],
     now: SystemTime,
 ) -> Vec<Finding> {
     let mut pems = vec![("server", &consenter.server_tls_cert)];
@@ -261,7 +269,7 @@ fn in_config(
             findings.push(Finding::problem(Code::InvalidConsenter, place, what).with_next(&rotate));
             continue;
         };
-        if has_warning(&parsed, told) {
+        if has_warning(&parsed, reported) {
             continue;
         }
         let (end, line) = (parsed.expires_at(), certificate::line(pem));
@@ -302,7 +310,7 @@ fn other_key(consenter: &Consenter, shown: &Shown) -> Option<String> {
     }
     let pem = pem::encode(&pem::Pem::new("CERTIFICATE", shown.certificate.clone()));
     Some(format!(
-        "the node presents a different key than the config has for it\nshown:     {}\nin config: {}",
+        "the node presents a different key than the one in the config\nshown:     {}\nin config: {}",
         certificate::line(pem.as_bytes()),
         certificate::line(&consenter.server_tls_cert)
     ))
@@ -358,7 +366,7 @@ mod tests {
             client_tls_cert: pem.clone().into(),
             server_tls_cert: pem.into(),
         };
-        let told = NodeCertificate {
+        let reported = NodeCertificate {
             purpose: "General.TLS.Certificate".to_owned(),
             file: "tls/server.crt".to_owned(),
             subject: parsed.subject().to_owned(),
@@ -366,6 +374,6 @@ mod tests {
             days_left: 9,
         };
         assert_eq!(in_config("o1", "o1:7050", &consenter, &[], now).len(), 1);
-        assert!(in_config("o1", "o1:7050", &consenter, &[&told], now).is_empty());
+        assert!(in_config("o1", "o1:7050", &consenter, &[&reported], now).is_empty());
     }
 }

@@ -57,8 +57,8 @@ codes! {
     /// A certificate has expired, expires soon or is not valid yet.
     CertificateValidity => CERTIFICATE_RENEWAL,
     /// A server certificate has no subjectAltName.
-    CertificateWithoutNames => "have it issued again for the same key, with the names that clients and orderers dial (openssl: subjectAltName = \
-        DNS:..., IP:...)",
+    CertificateWithoutNames => "reissue it for the same key, with the names that clients and orderers dial (openssl: subjectAltName = \
+         DNS:..., IP:...)",
     /// A folder cannot be created or written.
     FolderUnusable => "make it a folder that belongs to the node's user: chown -R USER FOLDER",
     /// A data folder holds the files of another implementation.
@@ -108,9 +108,9 @@ codes! {
     /// A BFT view change may exceed the message size limit.
     NewViewTooLarge => NEW_VIEW_ADVICE,
     /// Too few consenters are reachable.
-    QuorumLost => "repair at least as many of the consenters above as are missing",
+    QuorumLost => "repair enough of the consenters above to restore the quorum",
     /// One more failure stops the channel.
-    QuorumAtRisk => "if one more fails, the channel stops: repair the missing ones first",
+    QuorumAtRisk => "if one more fails, the channel stops: repair the unavailable consenters first",
     /// A consenter has an invalid address or TLS certificate in the config.
     InvalidConsenter,
     /// A consenter's TLS certificate in the config has expired or expires soon.

@@ -37,7 +37,7 @@ pub enum DialError {
     #[error("{0}")]
     Tcp(String),
     /// The TCP connection succeeded, but the TLS handshake failed.
-    #[error("no TLS there: {0}")]
+    #[error("TLS handshake failed: {0}")]
     Tls(String),
 }
 
@@ -101,7 +101,7 @@ async fn shake_hands(
     let connecting = TcpStream::connect((address.host(), address.port()));
     let tcp = match tokio::time::timeout(STEP_TIMEOUT, connecting).await {
         Ok(connected) => connected.map_err(|error| DialError::Tcp(error.to_string()))?,
-        Err(_) => return Err(DialError::Tcp(format!("no answer within {STEP_TIMEOUT:?}"))),
+        Err(_) => return Err(DialError::Tcp(format!("no response within {STEP_TIMEOUT:?}"))),
     };
     let name = server_name(address.host()).map_err(|error| no_tls(&error))?;
     let trusted: Vec<_> = authorities

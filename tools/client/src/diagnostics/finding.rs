@@ -125,7 +125,7 @@ impl Diagnosis {
         format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
     }
 
-    /// The findings in the order of the checks, without place and advice.
+    /// The findings in check order, without location and advice.
     pub fn brief(&self) -> String {
         self.findings
             .iter()

@@ -31,7 +31,7 @@ pub fn differences(status: &ClusterStatus) -> Vec<Finding> {
 
 fn of_node(node: &NodeStatus) -> Vec<Finding> {
     let place = format!("node {}", node.node);
-    let error = node.error.as_deref().unwrap_or("no answer");
+    let error = node.error.as_deref().unwrap_or("no response");
     if !node.answered() {
         return vec![Finding::problem(Code::NodeUnreachable, place, error)];
     }
@@ -80,15 +80,15 @@ pub fn expiring(status: &ClusterStatus) -> Vec<&Certificate> {
             reason.code.starts_with("certificate_") && reason.message.contains(&certificate.not_after)
         })
     };
-    let mut told = Vec::new();
+    let mut certificates = Vec::new();
     for node in &status.nodes {
-        told.extend(
+        certificates.extend(
             node.certificates
                 .iter()
                 .filter(|certificate| is_reported(node, certificate)),
         );
     }
-    told
+    certificates
 }
 
 /// Returns the description of a problem and the next step.
@@ -151,7 +151,7 @@ fn next_step(code: &str) -> &'static str {
         "no_leader" | "no_quorum" => {
             "start members until a quorum can reach each other; ordain doctor names those that cannot be reached"
         }
-        "member_missing" => "find out why that member does not answer before another one fails",
+        "member_missing" => "find out why that member does not respond before another one fails",
         _ => "check the node's log",
     }
 }
@@ -181,7 +181,7 @@ fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
         }
         return Some(Finding::ok(
             "clocks",
-            format!("within {seconds}, as far as can be seen from here"),
+            format!("within {seconds}, as measured from this host"),
         ));
     }
     let what = format!("{} is {seconds} ahead of {}", last.0, first.0);
@@ -218,7 +218,7 @@ mod tests {
         }
     }
 
-    fn told(nodes: Vec<NodeStatus>) -> Vec<Finding> {
+    fn findings_for(nodes: Vec<NodeStatus>) -> Vec<Finding> {
         findings(&ClusterStatus {
             verdict: Verdict::Well,
             nodes,
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn healthy_nodes_get_ok_findings() {
-        let findings = told(vec![node("a", 0), node("b", 100)]);
+        let findings = findings_for(vec![node("a", 0), node("b", 100)]);
         assert!(
             findings.iter().all(|finding| finding.severity == Severity::Ok),
             "{findings:?}"
@@ -264,7 +264,7 @@ mod tests {
             message: "blocks in /data: 5 MiB free".to_owned(),
             blocking: false,
         }];
-        let findings = told(vec![broken]);
+        let findings = findings_for(vec![broken]);
         assert_eq!(findings[0].severity, Severity::Warning);
         assert!(findings[0].next.as_ref().unwrap().contains("free some space"));
     }
@@ -277,7 +277,7 @@ mod tests {
             error: Some("connection refused".to_owned()),
             ..NodeStatus::default()
         };
-        let findings = told(vec![gone]);
+        let findings = findings_for(vec![gone]);
         assert_eq!(findings[0].severity, Severity::Problem);
         assert_eq!(findings[0].what, "connection refused");
     }
@@ -289,10 +289,10 @@ mod tests {
             note: Some("it has no /readyz".to_owned()),
             ..node("a", 0)
         };
-        let findings = told(vec![fabric("ready")]);
+        let findings = findings_for(vec![fabric("ready")]);
         assert_eq!(findings[0].severity, Severity::Ok);
         assert_eq!(findings[0].what, "ready, with 0 channels; it has no /readyz");
-        let findings = told(vec![fabric(ALIVE)]);
+        let findings = findings_for(vec![fabric(ALIVE)]);
         assert_eq!(findings[0].severity, Severity::Warning);
         assert!(
             findings[0].next.as_ref().unwrap().contains("--admin"),
@@ -306,7 +306,7 @@ mod tests {
             version: Some("0.2.0".to_owned()),
             ..node("b", 0)
         };
-        let findings = told(vec![node("a", 0), newer]);
+        let findings = findings_for(vec![node("a", 0), newer]);
         let versions = findings
             .iter()
             .find(|finding| finding.place == "versions")

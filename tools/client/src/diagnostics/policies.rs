@@ -9,7 +9,7 @@ use super::{Code, Finding};
 /// A small update with a few signatures, and the headers around it.
 const UPDATE_BYTES: usize = 8 << 10;
 
-/// Findings about the policies and the size limit of `config`; none if they are in order.
+/// Returns findings about the policies and the size limit of `config`; empty if there are no problems.
 pub fn findings(config: &Bundle) -> Vec<Finding> {
     let unknown = config.policies().unknown_msp_ids().into_iter();
     let found = unknown.map(|(path, msp_id)| {

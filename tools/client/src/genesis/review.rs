@@ -191,7 +191,7 @@ impl Review {
         for entry in consenters::entries(config) {
             let address = consenters::address(&entry);
             if !addresses.insert(address.clone()) {
-                self.add_warning("consenters", format!("more than one has the address {address}"));
+                self.add_warning("consenters", format!("duplicate address {address}"));
             }
             self.warnings
                 .extend(check_host(&entry).err().map(|error| error.to_string()));
@@ -209,8 +209,8 @@ impl Review {
             .collect();
         if orderer.consensus_type.kind == SOLO && endpoints.len() > 1 {
             let what = format!(
-                "a solo channel has one node, but {} endpoints are listed. Each node that joins orders a chain of its own; \
-                 for several nodes use OrdererType etcdraft or BFT",
+                "a solo channel has one node, but {} endpoints are listed. Each node that joins orders a \
+                 separate chain; for several nodes use OrdererType etcdraft or BFT",
                 endpoints.len()
             );
             self.add_warning("/Channel/Orderer", what);
@@ -227,7 +227,7 @@ impl Review {
         }
         let twice = ids.windows(2).find(|pair| pair[0] == pair[1]);
         if let Some(id) = twice.and_then(|pair| pair.first()) {
-            self.add_warning("consenters", format!("ID {id} belongs to more than one"));
+            self.add_warning("consenters", format!("duplicate consenter ID {id}"));
         }
     }
 
@@ -256,7 +256,7 @@ impl Review {
             {
                 self.add_warning(
                     &about,
-                    "there is more than one organisation of this name, and only the last counts",
+                    "duplicate organisation name; only the last definition is used",
                 );
             }
             if let Err(error) = MspManager::check_definition(&org.msp, level) {

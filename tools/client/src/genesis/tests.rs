@@ -179,10 +179,7 @@ fn bft_mapping_that_cannot_order_gets_a_warning() {
             "has the same enrolment key",
         ),
         (|all| all[0].host = "o9.ord.test".into(), "its certificate is for"),
-        (
-            |all| all[0].host = all[1].host.clone(),
-            "more than one has the address",
-        ),
+        (|all| all[0].host = all[1].host.clone(), "duplicate address"),
     ];
     let root = tempfile::tempdir().unwrap();
     let valid = bft(root.path(), KeyType::P256, KeyType::P256)
@@ -316,7 +313,7 @@ fn mistakes_that_prevent_joining_produce_warnings() {
                 application.organizations.push(second);
             },
             &[
-                "there is more than one organisation of this name",
+                "duplicate organisation name",
                 "AnchorPeers p: -1 is not a valid port",
             ],
         ),
@@ -356,7 +353,7 @@ fn mistakes_that_prevent_joining_produce_warnings() {
             },
             &[
                 "with ID 0",
-                "ID 3 belongs to more than one",
+                "duplicate consenter ID 3",
                 "SmartBFT: ",
                 "CollectTimeout",
                 "its identity is not valid",

@@ -45,8 +45,8 @@ pub(super) struct Start {
     verifier: Option<ChainVerifier>,
 }
 
-/// The start in each channel, before any block of the run. With a verifier the first channel starts at the verifier's
-/// position.
+/// The starting block of each channel, before any block of the run. With a verifier, the first channel starts at the
+/// verifier's position.
 pub(super) async fn starts(
     spec: &LoadSpec,
     mut verifier: Option<ChainVerifier>,
@@ -112,25 +112,25 @@ impl Followers {
         Self(starts.into_iter().enumerate().map(start).collect())
     }
 
-    /// Waits until the first channel has been read up to `tip`. Returns false if no block arrives within `patience`.
-    pub(super) async fn reach(&mut self, tip: BlockNumber, patience: Duration) -> bool {
+    /// Waits until the first channel has been read up to `tip`. Returns false if no block arrives within `timeout`.
+    pub(super) async fn reach(&mut self, tip: BlockNumber, timeout: Duration) -> bool {
         let Some(first) = self.0.first_mut() else {
             return false;
         };
         matches!(
-            first.wait(patience, move |_, seen| reached(seen, tip)).await,
+            first.wait(timeout, move |_, seen| reached(seen, tip)).await,
             WaitOutcome::Done
         )
     }
 
     /// Follows each channel to its end.
-    pub(super) async fn finish(self, patience: Duration) -> FollowReport {
+    pub(super) async fn finish(self, timeout: Duration) -> FollowReport {
         let mut all = FollowReport {
             seen: ChainStats::default(),
             whole: true,
             failures: Vec::new(),
         };
-        for one in join_all(self.0.into_iter().map(|follower| follower.finish(patience))).await {
+        for one in join_all(self.0.into_iter().map(|follower| follower.finish(timeout))).await {
             all.seen.blocks += one.seen.blocks;
             all.seen.foreign += one.seen.foreign;
             all.whole &= one.whole;
@@ -183,8 +183,8 @@ impl Follower {
 
     /// Waits for missing envelopes while blocks keep arriving, then reads up to the current newest block, because a
     /// duplicate may follow an envelope's first copy.
-    async fn finish(mut self, patience: Duration) -> FollowReport {
-        let failure = self.read_to_end(patience).await;
+    async fn finish(mut self, timeout: Duration) -> FollowReport {
+        let failure = self.read_to_end(timeout).await;
         self.task.abort();
         let channel = self.orderers.channel();
         FollowReport {
@@ -198,33 +198,33 @@ impl Follower {
     }
 
     /// Returns the error, if there was one.
-    async fn read_to_end(&mut self, patience: Duration) -> Option<String> {
+    async fn read_to_end(&mut self, timeout: Duration) -> Option<String> {
         let channel = self.channel;
         let complete = move |tally: &Tally, _: &ChainStats| tally.is_complete(channel);
-        if let WaitOutcome::Ended(error) = self.wait(patience, complete).await {
+        if let WaitOutcome::Ended(error) = self.wait(timeout, complete).await {
             return Some(error);
         }
-        let tip = match tokio::time::timeout(patience, newest(&self.orderers)).await {
+        let tip = match tokio::time::timeout(timeout, newest(&self.orderers)).await {
             Ok(Ok(tip)) => tip,
             Ok(Err(error)) => return Some(error.to_string()),
-            Err(_) => return Some(format!("cannot get the newest block within {patience:?}")),
+            Err(_) => return Some(format!("cannot get the newest block within {timeout:?}")),
         };
-        match self.wait(patience, move |_, seen| reached(seen, tip)).await {
+        match self.wait(timeout, move |_, seen| reached(seen, tip)).await {
             WaitOutcome::Done => None,
-            WaitOutcome::Idle => Some(format!("no further block within {patience:?}")),
+            WaitOutcome::Idle => Some(format!("no further block within {timeout:?}")),
             WaitOutcome::Ended(error) => Some(error),
         }
     }
 
-    /// Waits until `done`, until no block has arrived for `patience`, or until the stream ends.
-    async fn wait(&mut self, patience: Duration, done: impl Fn(&Tally, &ChainStats) -> bool) -> WaitOutcome {
+    /// Waits until `done`, until no block has arrived for `timeout`, or until the stream ends.
+    async fn wait(&mut self, timeout: Duration, done: impl Fn(&Tally, &ChainStats) -> bool) -> WaitOutcome {
         let mut idle = Duration::ZERO;
         loop {
             let seen = *self.latest.borrow_and_update();
             if done(&self.tally, &seen) {
                 return WaitOutcome::Done;
             }
-            if idle >= patience {
+            if idle >= timeout {
                 return WaitOutcome::Idle;
             }
             tokio::select! {

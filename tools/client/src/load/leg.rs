@@ -1,4 +1,4 @@
-//! One broadcast stream to one orderer: a part of a [stream](super::send) that may change orderers.
+//! A broadcast stream to one orderer. A [stream](super::send) consists of several of these if it fails over.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) enum LegError {
     #[error(transparent)]
     Broadcast(#[from] BroadcastError),
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Silence(Duration),
 }
 
@@ -27,7 +27,7 @@ impl LegError {
         matches!(self, Self::Broadcast(error) if error.is_passing())
     }
 
-    /// Whether the first unanswered envelope may be in a block.
+    /// Whether the first in-flight envelope may be in a block.
     pub(super) fn is_outcome_unknown(&self) -> bool {
         !matches!(self, Self::Broadcast(error) if !error.is_outcome_unknown())
     }
@@ -39,7 +39,7 @@ pub(super) struct Leg<'a> {
     begin: usize,
     /// Envelopes per second of the whole run.
     rate: Option<u32>,
-    patience: Duration,
+    timeout: Duration,
     sent: AtomicUsize,
     answered: AtomicUsize,
     /// Time of the latest response, on the tally's clock.
@@ -47,12 +47,12 @@ pub(super) struct Leg<'a> {
 }
 
 impl<'a> Leg<'a> {
-    pub(super) fn new(work: &'a Work, begin: usize, rate: Option<u32>, patience: Duration) -> Self {
+    pub(super) fn new(work: &'a Work, begin: usize, rate: Option<u32>, timeout: Duration) -> Self {
         Self {
             work,
             begin,
             rate,
-            patience,
+            timeout,
             sent: AtomicUsize::new(0),
             answered: AtomicUsize::new(0),
             last_answer: AtomicU64::new(work.tally.now()),
@@ -83,7 +83,7 @@ impl<'a> Leg<'a> {
         answers: BroadcastAnswers,
     ) -> Result<(), LegError> {
         let receiving = async {
-            // If sending ends first, dropping the answers ends the other branch.
+            // If sending finishes first, dropping the response stream stops the other branch.
             tokio::select! {
                 outcome = self.receive(answers) => outcome,
                 silence = self.watch() => Err(silence),
@@ -136,15 +136,15 @@ impl<'a> Leg<'a> {
     async fn watch(&self) -> LegError {
         let tally = &self.work.tally;
         loop {
-            tokio::time::sleep(POLL_INTERVAL.min(self.patience)).await;
+            tokio::time::sleep(POLL_INTERVAL.min(self.timeout)).await;
             let oldest = self.work.at(self.begin + self.answered());
             let last_answer = self.last_answer.load(Ordering::Acquire);
             let quiet = Duration::from_nanos(tally.now().saturating_sub(last_answer));
             let waited = oldest
                 .and_then(|index| tally.age(index))
                 .map(|age| age.min(quiet));
-            if waited.is_some_and(|waited| waited >= self.patience) {
-                return LegError::Silence(self.patience);
+            if waited.is_some_and(|waited| waited >= self.timeout) {
+                return LegError::Silence(self.timeout);
             }
         }
     }

@@ -16,7 +16,7 @@
 //! | `tally` | the times of each envelope |
 //! | `count` | counting the envelopes in a ledger |
 //! | `report` | the verdict and the numbers |
-//! | `read` | another measurement: reading an existing chain |
+//! | `read` | measuring reads of an existing chain |
 //! | `progress` | progress, and ending a run early |
 //! | `cpu` | CPU time of the node |
 //!
@@ -62,7 +62,7 @@ pub enum LoadError {
     Empty,
     /// The envelopes do not fit into memory.
     #[error(
-        "signing {envelopes} envelopes beforehand needs {} MiB of memory; {} MiB are allowed",
+        "pre-signing {envelopes} envelopes needs {} MiB of memory; {} MiB are allowed",
         bytes.div_ceil(1 << 20),
         bytes_max >> 20
     )]

@@ -11,7 +11,7 @@ pub struct Progress {
     pub signed: AtomicU64,
     /// Acknowledged envelopes.
     pub acknowledged: AtomicU64,
-    /// Distinct envelopes found in blocks. For a chain that is read: blocks.
+    /// Number of distinct envelopes found in blocks, or the number of blocks when reading a chain.
     pub delivered: AtomicU64,
     stopped: watch::Sender<bool>,
 }

@@ -122,7 +122,7 @@ pub(super) async fn all(
                 in_flight_max: spec.in_flight_max,
             },
             rate: spec.rate,
-            patience: spec.patience,
+            timeout: spec.patience,
             fail_over: spec.fail_over,
             one_by_one: spec.one_by_one,
         };
@@ -167,7 +167,7 @@ struct Stream {
     options: BroadcastOptions,
     /// Envelopes per second of the whole run.
     rate: Option<u32>,
-    patience: Duration,
+    timeout: Duration,
     fail_over: bool,
     one_by_one: bool,
 }
@@ -191,7 +191,7 @@ impl Stream {
             group: self.group,
             options: self.options,
             rate: self.rate,
-            patience: self.patience,
+            timeout: self.timeout,
         }
     }
 
@@ -199,7 +199,7 @@ impl Stream {
         let mut position = 0;
         let mut last_answer = Instant::now();
         loop {
-            let leg = Leg::new(&self.work, position, self.rate, self.patience);
+            let leg = Leg::new(&self.work, position, self.rate, self.timeout);
             let (sender, answers) = open(self.group.as_ref(), &connection, self.options);
             let Err(error) = leg.run(sender, answers).await else {
                 return Ok(());
@@ -207,7 +207,7 @@ impl Stream {
             if leg.answered() > 0 {
                 last_answer = Instant::now();
             }
-            let is_over = !self.fail_over || !error.is_passing() || last_answer.elapsed() > self.patience;
+            let is_over = !self.fail_over || !error.is_passing() || last_answer.elapsed() > self.timeout;
             if is_over {
                 return Err(error.to_string());
             }
@@ -228,7 +228,7 @@ impl Stream {
             tokio::time::sleep(RETRY_BACKOFF).await;
             match self.targets[target].connect().await {
                 Ok(connection) => return Ok((target, connection)),
-                Err(error) if since.elapsed() > self.patience => return Err(error.to_string()),
+                Err(error) if since.elapsed() > self.timeout => return Err(error.to_string()),
                 Err(_) => {}
             }
         }

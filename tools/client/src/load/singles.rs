@@ -1,6 +1,6 @@
 //! Sends each envelope on its own stream, as Fabric's gateway does, several at a time on one connection.
 //!
-//! Each stream sends one envelope and is cancelled after the answer.
+//! Each stream sends one envelope and is cancelled after the response.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) struct SingleShotLoad {
     pub(super) options: BroadcastOptions,
     /// Envelopes per second of the whole run.
     pub(super) rate: Option<u32>,
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
 }
 
 /// The next envelope, shared by all lanes.
@@ -64,8 +64,8 @@ impl SingleShotLoad {
         let (sender, mut answers) = open(self.group.as_ref(), connection, options);
         // Fails only if the stream has ended, in which case the response contains the reason.
         let _ = sender.send(tally.envelope(index)).await;
-        let answer = tokio::time::timeout(self.patience, answers.next()).await;
-        if answer.map_err(|_| LegError::Silence(self.patience))??.is_some() {
+        let answer = tokio::time::timeout(self.timeout, answers.next()).await;
+        if answer.map_err(|_| LegError::Silence(self.timeout))??.is_some() {
             tally.acknowledged(index);
         }
         Ok(())

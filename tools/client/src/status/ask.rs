@@ -20,8 +20,9 @@ const NO_READYZ: &str =
 
 pub(super) async fn query_node(node: &NodeAccess) -> NodeStatus {
     let asked = tokio::time::timeout(NODE_TIMEOUT, ask(node)).await;
-    asked
-        .unwrap_or_else(|_| NodeStatus::unreachable(&node.name, format!("no answer within {NODE_TIMEOUT:?}")))
+    asked.unwrap_or_else(|_| {
+        NodeStatus::unreachable(&node.name, format!("no response within {NODE_TIMEOUT:?}"))
+    })
 }
 
 async fn ask(node: &NodeAccess) -> NodeStatus {

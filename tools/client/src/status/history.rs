@@ -1,4 +1,4 @@
-//! Compares the blocks of nodes: heights can be equal where the histories are not.
+//! Compares the blocks of nodes, because nodes at equal heights can still have forked.
 //!
 //! Each node reports the hash of its newest block. The corresponding blocks are fetched from the highest node and
 //! compared. Only on a mismatch are more blocks fetched, to find the first difference.
@@ -32,7 +32,7 @@ struct Holder<'a> {
     newest_hash: Option<Hash>,
 }
 
-/// A channel on its highest node, and on another one.
+/// A channel on the node with the greatest height, and on another node.
 type Pair<'a> = (ChannelId, Holder<'a>, Holder<'a>);
 
 /// Two nodes with different blocks.
@@ -77,7 +77,7 @@ async fn compare_pair((channel, highest, other): Pair<'_>) -> Option<Difference>
     })
 }
 
-/// Each node with the highest one of the same channel.
+/// Pairs each node with the node that has the greatest height in the same channel.
 fn pairs<'a>(access: &'a [NodeAccess], nodes: &[NodeStatus]) -> Vec<Pair<'a>> {
     let mut holders: BTreeMap<ChannelId, Vec<Holder<'a>>> = BTreeMap::new();
     for (node, (access, status)) in access.iter().zip(nodes).enumerate() {
@@ -125,7 +125,7 @@ async fn first_difference(
     other: Holder<'_>,
     newest: u64,
 ) -> Option<u64> {
-    // All blocks below `same` are the same; `different` is not.
+    // Invariant: all blocks below `same` match, and block `different` does not.
     let (mut same, mut different) = (0, newest);
     while same < different {
         let middle = same + (different - same) / 2;

@@ -82,7 +82,7 @@ pub struct NodeStatus {
 /// The status of a channel on a node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ChannelStatus {
-    /// Number of blocks that another node has, or this one knows of, and that are missing here.
+    /// Number of blocks that this node lacks, according to its own report or another node's height.
     pub lag: u64,
     /// The node's own information.
     #[serde(flatten)]
@@ -213,7 +213,7 @@ fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
     }
 }
 
-/// Adds the problem where other nodes name a consenter that does not have the channel.
+/// Reports nodes that are listed as consenters by other nodes but do not have the channel.
 fn add_missing_channels(nodes: &mut [NodeStatus]) {
     let mut consenters = BTreeSet::new();
     for channel in nodes.iter().flat_map(|node| &node.channels) {

@@ -94,7 +94,7 @@ fn rejected_node_identity_makes_channel_not_ready() {
     );
 }
 
-/// A working channel with a member that does not answer.
+/// A working channel with one unresponsive member.
 fn without_a_member() -> ChannelStatus {
     let mut info = channel("x", 7, "active").said.info;
     info.consensus = Some(Consensus {
@@ -274,9 +274,9 @@ async fn fork_is_reported_with_first_differing_block() {
         for node in &status.nodes {
             let reasons = &node.channels[0].said.reasons;
             assert_eq!(reasons.len(), usize::from(differs), "{reasons:?}");
-            let told = "block 11 is the first one that is not the same on n1 and n2";
+            let expected = "block 11 is the first one that is not the same on n1 and n2";
             assert!(
-                reasons.iter().all(|reason| reason.message.ends_with(told)),
+                reasons.iter().all(|reason| reason.message.ends_with(expected)),
                 "{reasons:?}"
             );
         }

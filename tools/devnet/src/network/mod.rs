@@ -132,7 +132,7 @@ pub fn connection_of(
     Network { folder, spec }.connection(client)
 }
 
-/// Best effort: the error that led here is the one to report.
+/// Best effort: the original error is the one to report.
 fn remove(path: &Path) {
     let _ = if path.is_dir() {
         fs::remove_dir_all(path)

@@ -18,7 +18,7 @@
 //! | `run` | the steps in their order |
 //! | `report`, `table`, `summary` | output text |
 //! | `terminal` | output |
-//! | `error` | errors, and what to do about them |
+//! | `error` | errors and their advice |
 //!
 //! The quickstart has no special access to the nodes: it uses only the public client library.
 

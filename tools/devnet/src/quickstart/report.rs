@@ -67,7 +67,7 @@ pub(super) fn progress(verb: &str, done: u64, all: u64) -> String {
 
 pub(super) fn killed(name: &str, term: Term, ordered: u64) -> String {
     format!(
-        "killed    {name}, which led in {term}, after {} envelopes (SIGKILL)",
+        "killed    {name}, the leader in {term}, after {} envelopes (SIGKILL)",
         HumanCount(ordered)
     )
 }
@@ -107,7 +107,7 @@ pub(super) fn seconds(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
 }
 
-/// The error, the end of the node's log, and what to do next.
+/// Formats the error, the end of the node's log, and the next step.
 pub(super) fn failure(error: &QuickstartError) -> String {
     let mut parts = vec![format!("\norderer quickstart: {error}\n")];
     parts.extend(error.log().map(log_tail));

@@ -169,7 +169,7 @@ impl StatusPoller {
         self.latest.clone()
     }
 
-    /// Waits until `find` returns something. `None` after the timeout.
+    /// Waits until `find` returns a value. Returns `None` on timeout.
     pub(super) async fn wait_for<T>(
         &self,
         time_limit: Duration,

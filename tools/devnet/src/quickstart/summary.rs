@@ -37,7 +37,7 @@ struct Endpoint {
 }
 
 impl Summary {
-    /// `height` is that of the chain; `status` is for clusters.
+    /// `height` is the chain height. `status` applies only to clusters.
     pub(super) fn new(
         arguments: &Arguments,
         layout: &Layout,
@@ -87,7 +87,7 @@ impl Summary {
 
     fn result(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.load {
-            None => writeln!(f, "\nNo load was asked for.\n")?,
+            None => writeln!(f, "\nNo load was requested.\n")?,
             Some(load) => {
                 verified(&load.report, f)?;
                 if let Some(counted) = load.ledgers {
@@ -126,7 +126,7 @@ impl Summary {
     }
 
     fn places(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\nWhere things are\n")?;
+        writeln!(f, "\nAddresses and files\n")?;
         if let [
             Endpoint {
                 general, admin, log, ..
@@ -150,7 +150,7 @@ impl Summary {
         }
         writeln!(
             f,
-            "  connection    {} (what clients need)",
+            "  connection    {} (connection file for clients)",
             self.connection.display()
         )?;
         writeln!(
@@ -212,7 +212,7 @@ fn describe_failover(
     let succeeded = seconds(failover.elected_after);
     writeln!(
         f,
-        "{name} was killed while it led in {}. {successor} led in {term} after {succeeded};",
+        "{name} was killed while it was the leader in {}. {successor} became leader in {term} after {succeeded};",
         failover.leader.term
     )?;
     let (back, healed) = (
@@ -345,7 +345,7 @@ mod tests {
         for part in [
             "All 5,000 envelopes appear exactly once in the ledger of each",
             "data of all 1,011 blocks are identical",
-            "orderer2 was killed while it led in view 4. orderer3 led in view 5 after 1.31 s",
+            "orderer2 was killed while it was the leader in view 4. orderer3 became leader in view 5 after 1.31 s",
             "50 were in blocks, and 7 were lost and sent again",
         ] {
             assert!(text.contains(part), "{part} is not in:\n{text}");
@@ -373,7 +373,7 @@ mod tests {
     #[test]
     fn summary_without_load_has_no_measurements() {
         let text = summary(None);
-        assert!(text.contains("No load was asked for"), "{text}");
+        assert!(text.contains("No load was requested"), "{text}");
         assert!(!text.contains("throughput"), "{text}");
     }
 }

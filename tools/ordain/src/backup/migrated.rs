@@ -7,7 +7,7 @@ use sdk::{Blocks, Client};
 use crate::Failure;
 use crate::connect::Wait;
 
-/// The blocks of the channel as the `sdk` proves them, from any orderer.
+/// The channel's blocks from any orderer, verified by the `sdk`.
 pub(super) enum ProvenBlocks {
     Unopened(Client),
     Open(Blocks),
@@ -16,7 +16,7 @@ pub(super) enum ProvenBlocks {
 }
 
 impl ProvenBlocks {
-    /// Checks that `block` is the channel's. Calls must be for consecutive blocks.
+    /// Checks that `block` belongs to the channel. Must be called for consecutive blocks.
     pub(super) async fn check(&mut self, block: &SealedBlock) -> Result<(), Failure> {
         let number = block.number();
         let next = async {
@@ -35,7 +35,7 @@ impl ProvenBlocks {
             }
         };
         if Wait::default()
-            .until(format_args!("the proof of block {number}"), next)
+            .until(format_args!("verification of block {number}"), next)
             .await??
         {
             return Ok(());

@@ -20,7 +20,7 @@ use migrated::ProvenBlocks;
 
 /// Number of bytes between syncs, which bounds the data lost in a crash.
 const SYNC_BYTES: u64 = 32 << 20;
-/// The time without a block after which another node is tried, if there is one.
+/// Time without a block after which the command fails over to another node.
 const BLOCK_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long to retry while no node is readable.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
@@ -137,7 +137,7 @@ impl Args {
 struct Nodes {
     source: BlockSource,
     timeouts: Timeouts,
-    /// Proves the blocks from before a migration to BFT.
+    /// Verifies blocks that precede a migration to BFT.
     client: sdk::Client,
 }
 

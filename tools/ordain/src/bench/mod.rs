@@ -206,7 +206,7 @@ impl Args {
     ) -> Result<ReadReport, Failure> {
         let mut targets = connection.targets()?;
         let Some(signer) = signers.first() else {
-            return Err(Failure::usage("no channel is given"));
+            return Err(Failure::usage("no channel specified"));
         };
         let reached = connect_to_read(&targets, signer).await?;
         let target = targets.swap_remove(reached.place);
@@ -227,7 +227,7 @@ impl Args {
                 None => report,
             });
         }
-        reports.ok_or_else(|| Failure::usage("no channel is given"))
+        reports.ok_or_else(|| Failure::usage("no channel specified"))
     }
 
     /// The genesis block in the connection file belongs to the file's channel only.
@@ -295,7 +295,7 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
 
 fn reasons(report: &LoadReport) -> String {
     match report.failures.first() {
-        Some(first) => format!("the first reason was: {first}"),
+        Some(first) => format!("first error: {first}"),
         None => "check the node's log".to_owned(),
     }
 }

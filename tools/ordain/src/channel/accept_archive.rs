@@ -50,8 +50,8 @@ impl Args {
                 prompt::confirm_loss(
                     self.yes,
                     &notice,
-                    "give up these blocks",
-                    "the archive is not accepted",
+                    "abandon these blocks",
+                    "the archive was not accepted",
                 )?;
             }
             acceptance = request(false).await?;

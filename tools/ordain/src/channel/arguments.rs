@@ -31,7 +31,7 @@ impl ChannelArgs {
     pub(super) fn id(self) -> Result<ChannelId, Failure> {
         let given = self.channel.or(self.channel_id);
         given.ok_or_else(|| {
-            Failure::usage("no channel is given").hint("name it as the argument CHANNEL, or with --channel")
+            Failure::usage("no channel specified").hint("pass it as the CHANNEL argument or with --channel")
         })
     }
 
@@ -74,14 +74,14 @@ impl AdminArgs {
         connection_file(self.connection.as_deref(), &[]).ok().flatten()
     }
 
-    /// The `given` channel, or else that of the connection file.
+    /// Returns the `given` channel, or else the connection file's channel.
     pub(super) fn channel(&self, given: Option<ChannelId>) -> Result<ChannelId, Failure> {
         if let Some(channel) = given {
             return Ok(channel);
         }
         let file = self.file()?.ok_or_else(|| {
-            Failure::usage("no channel is given")
-                .hint("name it as the argument CHANNEL, or give a connection file with -c")
+            Failure::usage("no channel specified")
+                .hint("pass it as the CHANNEL argument, or specify a connection file with -c")
         })?;
         Ok(file.channel_id()?)
     }
@@ -172,13 +172,13 @@ impl AdminArgs {
     /// node.
     pub(super) async fn first(self) -> Result<AdminClient, Failure> {
         let first = self.clients().await?.into_iter().next();
-        first.ok_or_else(|| Failure::usage("no node is given"))
+        first.ok_or_else(|| Failure::usage("no node specified"))
     }
 }
 
 fn no_node() -> Failure {
-    Failure::usage("no node is given")
-        .hint("name its admin listener with --admin, or a connection file with -c")
+    Failure::usage("no node specified")
+        .hint("specify its admin listener with --admin, or a connection file with -c")
 }
 
 /// Whether `path` looks like a channel name, which osnadmin expects after `-c`.

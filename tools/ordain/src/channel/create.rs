@@ -66,7 +66,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let channel = self.channel.id()?;
         let file = connection_file(self.connection.as_deref(), &[])?.ok_or_else(|| {
-            Failure::usage("no connection file is given")
+            Failure::usage("no connection file specified")
                 .hint("run the command in the network's folder, or give -c FILE")
         })?;
         let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
@@ -224,7 +224,7 @@ fn save(path: &Path, genesis: &SealedBlock, channel: &ChannelId) -> Result<(), F
             "{} exists and is not a block of channel {channel}",
             path.display()
         ))
-        .hint("name another file with --output"));
+        .hint("specify another file with --output"));
     }
     Ok(write_block(path, &genesis.decode()?)?)
 }

@@ -131,7 +131,7 @@ fn write(fetched: &SealedBlock, file: Option<PathBuf>, json: bool) -> Result<(),
     let Some(path) = file else {
         if std::io::stdout().is_terminal() {
             return Err(Failure::usage("cannot write a binary block to a terminal")
-                .hint("name a file with -o, or redirect the output"));
+                .hint("specify a file with -o, or redirect the output"));
         }
         return Output::to(None).write(fetched.bytes());
     };

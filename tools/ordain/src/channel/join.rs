@@ -133,9 +133,8 @@ async fn join_recent(
 }
 
 fn no_block() -> Failure {
-    Failure::usage("no join block is given").hint(
-        "name its file with --block, or a connection file with -c that has a genesis block (key genesis)",
-    )
+    Failure::usage("no join block specified")
+        .hint("specify the block file with --block, or use -c with a connection file that has a genesis key")
 }
 
 /// Waits up to `time_max` until all `addresses` accept connections. The subsequent request reports any error.

@@ -55,12 +55,12 @@ async fn check_solo(
     let channel = config.channel_id();
     let refusal = |what: String| {
         Failure::new(format!(
-            "{channel} is a solo channel, {what}: each node would order a chain of its own"
+            "{channel} is a solo channel, {what}: each node would order a separate chain"
         ))
     };
     if joining.len() > 1 {
         return Err(
-            refusal(format!("and {} nodes are to join it", joining.len())).hint(
+            refusal(format!("and {} nodes would join it", joining.len())).hint(
                 "for several nodes, create the block with ordain genesis --consensus etcdraft; for one node, \
              select it with -c and --admin",
             ),

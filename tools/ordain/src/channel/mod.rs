@@ -205,7 +205,7 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// JSON output for scripts, because the node's response is empty.
+/// Prints JSON for scripts, because the node's response is empty.
 #[derive(Serialize)]
 struct RemovalResult<'a> {
     removed: &'a str,

@@ -96,7 +96,7 @@ impl Args {
             report = ask(false).await?;
         }
         while report.unfinished {
-            eprintln!("the blocks before {} are pruned; continuing", report.first_block);
+            eprintln!("pruned the blocks before {}; continuing", report.first_block);
             report = joined(report, ask(false).await?);
         }
         if json {
@@ -149,7 +149,7 @@ fn consequence(report: &PruneReport, request: PruneRequest) -> Option<String> {
     let newcomers = "new peers, Fabric's orderers, agents and backups";
     (report.from < report.first_block).then(|| match &report.copy {
         Some(copy) => format!("they are then served from {copy}: {newcomers} need that, or a complete node"),
-        None if request.last_copy => format!("no other copy is known: {newcomers} cannot read the channel from its start without one"),
+        None if request.last_copy => format!("no other copy is known: without one, {newcomers} cannot read the channel from the genesis block"),
         None => format!("the node has no archive and no other orderer serves them, so this needs --last-copy; {newcomers} could not read the channel from its start"),
     })
 }

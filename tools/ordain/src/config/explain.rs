@@ -45,7 +45,7 @@ impl Args {
         let report = Report::new(&current, &update)?;
         self.show.print(&report)?;
         if let Err(refusal) = consenters::check(&current, &update, nodes.as_ref()).await {
-            output::warn(&[format!("ordain config submit will refuse this update: {refusal}")]);
+            output::warn(&[format!("ordain config submit will reject this update: {refusal}")]);
         }
         self.show.finish(&report)
     }

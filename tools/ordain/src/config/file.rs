@@ -16,7 +16,7 @@ use super::super::{Failure, files};
 
 /// First byte of a serialized block, the tag of its header. A config begins with its sequence or its group.
 const BLOCK_BEGIN: u8 = 0x0a;
-/// Others must read the file to sign it, and it holds no secrets.
+/// World-readable: other signers must read the file, and it contains no secrets.
 const NEW_FILE_MODE: u32 = 0o640;
 
 pub(super) struct ConfigFile {

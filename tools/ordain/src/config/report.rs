@@ -27,7 +27,7 @@ impl Report {
         let (channel, sequence) = (current.channel_id(), current.sequence());
         let update = ExplainedUpdate::new(current, update).map_err(|error| {
             Failure::new(format!(
-                "the update does not fit config {sequence} of channel {channel}: {error}"
+                "the update does not apply to config {sequence} of channel {channel}: {error}"
             ))
         })?;
         Ok(Self {

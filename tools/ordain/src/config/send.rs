@@ -229,7 +229,7 @@ async fn by_rest(session: &Session, address: &str, sealed: Bytes) -> Result<(), 
     file.admin_tls = admin_tls::of(&file, None).await?;
     let clients: Vec<AdminClient> = file.admins().map_err(Failure::from)?;
     let first = clients.into_iter().next();
-    let client = first.ok_or_else(|| Failure::usage("no node with an admin listener is given"))?;
+    let client = first.ok_or_else(|| Failure::usage("no node with an admin listener specified"))?;
     let Err(error) = client.update(sealed).await else {
         return Ok(());
     };

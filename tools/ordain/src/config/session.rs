@@ -50,7 +50,7 @@ pub(super) struct Session {
     pub(super) connection: Connection,
     pub(super) identity: Arc<SigningIdentity>,
     pub(super) signer: EnvelopeSigner,
-    /// The connection file in which to find administrators. None if the command line names the identity.
+    /// The connection file to search for administrators, or `None` if the command line specifies the identity.
     pub(super) origin: Option<ConnectionFile>,
 }
 

@@ -63,7 +63,7 @@ async fn sign(
     let identities = load(named, connection).await?;
     signers::sign(update, &identities)?;
     let last = identities.last().cloned();
-    last.ok_or_else(|| Failure::usage("no identity to sign with is given"))
+    last.ok_or_else(|| Failure::usage("no signing identity specified"))
 }
 
 /// Works without a node too, but then signs only with the identity of the connection file.

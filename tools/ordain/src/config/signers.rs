@@ -65,7 +65,7 @@ fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity
         }
     }
     Err(Failure::new(format!(
-        "no organisation of channel {1} has issued the certificate in {0}",
+        "the certificate in {0} was not issued by any organisation of channel {1}",
         folder.display(),
         bundle.channel_id()
     ))
@@ -97,7 +97,7 @@ pub(super) fn add_administrators(
     file: &ConnectionFile,
     current: &Bundle,
 ) -> Result<(), Failure> {
-    // None if the update is complete, or does not fit the config, which the caller reports.
+    // `None` if the update is complete or does not apply to the config; the caller reports the latter.
     let missing = |update: &UpdateEnvelope| {
         let explained = ExplainedUpdate::new(current, update).ok()?;
         (!explained.explanation.is_allowed()).then(|| explained.missing())

@@ -154,7 +154,8 @@ fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure>
         return Ok(());
     };
     let known: Vec<_> = new.msps().msp_ids().collect();
-    let refusal = format!("{path} would name {msp_id}, and the channel has no organisation with this MSP id");
+    let refusal =
+        format!("{path} would refer to {msp_id}, but the channel has no organisation with this MSP id");
     Err(Failure::new(refusal).hint(format!(
         "the channel has {}; add a new organisation before policies name it",
         known.join(", ")
@@ -169,7 +170,8 @@ fn refuse_blocking_size_limit(current: &Bundle, new: &Bundle) -> Result<(), Fail
     if limit >= needed.min(before) {
         return Ok(());
     }
-    let refusal = format!("with envelopes of {limit} bytes at most, the config could never be changed again");
+    let refusal =
+        format!("with an envelope size limit of {limit} bytes, the config could never be changed again");
     Err(Failure::new(refusal).hint(format!(
         "the limit also applies to configs: give --absolute-bytes {needed} or more"
     )))
@@ -230,7 +232,7 @@ mod tests {
         let mistyped = with_rule(&current, admins, "OR('Org1Msp.admin')");
         let error = compute(&current, &mistyped).unwrap_err().to_string();
         assert!(
-            error.contains("/Channel/Orderer/Admins would name Org1Msp"),
+            error.contains("/Channel/Orderer/Admins would refer to Org1Msp"),
             "{error}"
         );
 

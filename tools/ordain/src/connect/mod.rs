@@ -173,7 +173,7 @@ impl NodeArgs {
             .as_ref()
             .filter(|_| file.is_none() && self.msp.is_none())
         {
-            // Likely `-o FILE`, for which "--msp-id is missing" would mislead.
+            // The user probably meant `-o FILE`, so "--msp-id is missing" would be misleading.
             text.parse::<Address>().map_err(|error| {
                 Failure::usage(error)
                     .hint("-o means --orderer in this command; name an output file with --output")

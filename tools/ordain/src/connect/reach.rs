@@ -56,8 +56,8 @@ pub(crate) async fn connect_to_read(
     .await
 }
 
-/// Prefers the first node that orders the channel. If none does, prefers the one with the most blocks, and prints that newer
-/// blocks may exist. Read with `best_effort`.
+/// Prefers the first node that is ordering the channel. Otherwise selects the node with the most blocks, and warns that
+/// newer blocks may exist. Read from it with `best_effort`.
 pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Failure> {
     let names: Vec<String> = source
         .nodes_from(0)
@@ -97,7 +97,8 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
     let stale = tip.filter(|tip| !tip.is_fresh);
     if let Some(number) = stale.map(|tip| tip.height.saturating_sub(1)) {
         eprintln!(
-            "no node orders {channel} at the moment; {address} has the blocks up to {number}, and there may be newer ones"
+            "no node is currently ordering {channel}; {address} has the blocks up to {number}, and there may \
+             be newer ones"
         );
     }
     Ok(ConnectedOrderer {
@@ -134,7 +135,7 @@ pub(crate) async fn reachable(targets: Vec<Target>) -> Result<Vec<Target>, Failu
 pub(crate) fn unreachable<E: Display + Into<Failure>>(errors: Vec<E>) -> Failure {
     let mut errors = errors.into_iter();
     let Some(first) = errors.next() else {
-        return Failure::usage("no node is given");
+        return Failure::usage("no node specified");
     };
     let others: Vec<String> = errors.map(|error| format!("; {error}")).collect();
     first.into().append(&others.concat())

@@ -124,7 +124,7 @@ impl Args {
                 config::TEMPLATE.trim_end(),
                 &json!({"template": config::TEMPLATE}),
             ),
-            None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation is given").hint(
+            None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation specified").hint(
                 "name one with --orderer-org MSPID:DOMAIN or --org MSPID:DOMAIN, or give a --config FILE; \
                  ordain crypto template prints one",
             )),
@@ -228,7 +228,7 @@ fn members(org: &OrgSpec) -> String {
 fn explain(error: CryptoError, way_out: &str) -> Failure {
     match error {
         CryptoError::Exists { .. } => Failure::new(error).hint(format!(
-            "ordain crypto extend --config FILE adds to it; {way_out} to replace it and keep the old one"
+            "use ordain crypto extend --config FILE to add to it; {way_out} to replace it and keep the old one"
         )),
         other => other.into(),
     }

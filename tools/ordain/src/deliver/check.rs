@@ -20,7 +20,7 @@ fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {
     let decoded = sealed.decode().map_err(VerifyError::from)?;
     block::last_config(&decoded).map_err(|error| {
         Failure::new(format!(
-            "block {} does not name its config: {error}",
+            "block {} has no valid last config index: {error}",
             sealed.number()
         ))
     })
@@ -96,7 +96,10 @@ impl Check {
             verify_signatures(&decoded, verifier.bundle()).map_err(VerifyError::from)?;
         }
         let trust = match known {
-            Some(_) => format!("block {} fits the config in the genesis file", previous.number()),
+            Some(_) => format!(
+                "block {} was verified against the config in the genesis file",
+                previous.number()
+            ),
             None => format!("the config in block {number} was not verified"),
         };
         Ok(Self {
@@ -114,7 +117,7 @@ impl Check {
 
     fn from_genesis(known: Option<SealedBlock>) -> Self {
         let trust = match known {
-            Some(_) => "block 0 is the one in the genesis file",
+            Some(_) => "block 0 matches the genesis file",
             None => "block 0 was not verified",
         };
         Self {

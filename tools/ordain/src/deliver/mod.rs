@@ -134,7 +134,7 @@ impl Args {
         let format = self.chosen_format();
         let file = self.connection.resolve()?;
         let targets = file.targets()?;
-        // Files first, so that mistakes in them are reported without a node.
+        // Read the files first, so that errors in them are reported without contacting a node.
         let signer = file.signer()?;
         let reached = connect_to_read(&targets, &signer).await?;
         let node = Node {
@@ -225,7 +225,8 @@ struct Node {
 }
 
 impl Node {
-    /// Replaces names by numbers, so that a reconnect continues at the right block. No last block means no end.
+    /// Resolves symbolic positions to block numbers, so that a reconnect resumes at the right block. Without a last
+    /// block, the range is unbounded.
     async fn range(
         &self,
         from: From,

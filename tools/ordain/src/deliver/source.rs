@@ -64,7 +64,7 @@ impl Source {
         let block = block.ok_or_else(|| Failure::new("the command is shutting down"))?;
         let from = self.blocks.orderer();
         if *from != self.from {
-            eprintln!("{} delivers no more blocks; continuing with {from}", self.from);
+            eprintln!("{} stopped delivering blocks; continuing with {from}", self.from);
             self.from = from.clone();
         }
         Ok(block)
@@ -112,10 +112,10 @@ async fn receive(blocks: &mut Blocks, is_stale: &mut bool) -> Result<Option<Seal
         let from = blocks.orderer();
         if *is_stale {
             eprintln!(
-                "no node orders the channel at the moment; waiting at {from}, and there may be newer blocks"
+                "no node is currently ordering the channel; waiting at {from}, and there may be newer blocks"
             );
         } else {
-            eprintln!("the channel is ordered again; continuing with {from}");
+            eprintln!("ordering has resumed; continuing with {from}");
         }
     }
 }

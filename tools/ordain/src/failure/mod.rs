@@ -86,7 +86,8 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
         .or_else(|| error.downcast_ref().map(refused::broadcast))
 }
 
-/// Advice for a broken connection: `otherwise`, unless the node has asked for a client certificate and got none.
+/// Returns advice for a broken connection: `otherwise`, unless the node requested a client certificate and none was
+/// sent.
 fn unless_certificate_required(error: &impl Display, otherwise: &'static str) -> &'static str {
     let text = error.to_string().to_lowercase().replace(' ', "");
     if text.contains("certificaterequired") {
@@ -281,7 +282,7 @@ fn load(error: &LoadError) -> Failure {
             deliver(source).with_message(format!("cannot follow channel {channel}: {source}"))
         }
         LoadError::TooLarge { .. } => Failure::usage(error)
-            .hint("send fewer or smaller ones (-n, --payload), or allow more with --memory"),
+            .hint("send fewer or smaller envelopes (-n, --payload), or raise the limit with --memory"),
         LoadError::Interrupted => Failure::interrupted(error),
         LoadError::Empty | LoadError::NotReached { .. } | LoadError::Signing(_) => Failure::new(error),
     }
@@ -328,7 +329,7 @@ fn genesis(error: &GenesisSpecError) -> Failure {
 fn network(error: &NetworkError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        NetworkError::NoUser => failure.hint("give the first --org a user: users=1"),
+        NetworkError::NoUser => failure.hint("add a user to the first --org: users=1"),
         NetworkError::Write { .. } => failure.hint("choose a writable folder"),
         _ => failure,
     }

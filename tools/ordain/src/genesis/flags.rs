@@ -1,4 +1,4 @@
-//! The channel from flags, with defaults for everything else.
+//! Builds the channel config from flags, with defaults for everything else.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -214,7 +214,7 @@ impl FlagArgs {
         Ok(spec)
     }
 
-    /// The address of the one among several `nodes` that orders a solo channel.
+    /// Returns the address of the node that orders a solo channel, if there are several `nodes`.
     fn solo_endpoint(&self, nodes: &[&str]) -> Result<Address, Failure> {
         let name = match &self.node[..] {
             [] => nodes[0],
@@ -222,7 +222,7 @@ impl FlagArgs {
             several => return Err(too_many_for_solo(several.len())),
         };
         output::warn(&[format!(
-            "this is a solo channel of {name} alone; for all {} nodes give --consensus etcdraft",
+            "this solo channel runs only on {name}; to use all {} nodes, pass --consensus etcdraft",
             nodes.len()
         )]);
         self.address_of(name)

@@ -139,7 +139,7 @@ impl Init {
         network::make(&self.folder, &spec, SystemTime::now())?;
         if self.consensus == ClusterConsensus::Bft && spec.nodes.len() < 4 {
             output::warn(&[
-                "BFT with fewer than four nodes tolerates no faulty one: give --nodes 4".to_owned(),
+                "BFT with fewer than four nodes cannot tolerate any fault: use --nodes 4".to_owned(),
             ]);
         } else if spec.nodes.len() == 2 {
             output::warn(&[TWO_NODES.to_owned()]);
@@ -199,7 +199,7 @@ impl Init {
 impl OrgArg {
     fn without_nodes(&self, key: KeyType) -> Result<Organisation, Failure> {
         if self.has_nodes() {
-            return Err(Failure::usage("the number of nodes is given with --nodes"));
+            return Err(Failure::usage("set the number of nodes with --nodes"));
         }
         Ok(self.organisation(OrgKind::Orderer, key))
     }
@@ -229,10 +229,10 @@ fn refuse_unless_empty(folder: &Path) -> Result<(), Failure> {
         Ok(true) => Ok(()),
         Ok(false) => Err(
             Failure::new(format!("{} is not empty; nothing was changed", folder.display()))
-                .hint("name a new folder"),
+                .hint("specify a new folder"),
         ),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(Failure::unreadable(folder, &error).hint("name a new folder")),
+        Err(error) => Err(Failure::unreadable(folder, &error).hint("specify a new folder")),
     }
 }
 

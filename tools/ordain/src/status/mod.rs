@@ -104,7 +104,7 @@ fn show(status: &ClusterStatus, join: &str, colors: bool) -> String {
     let problems = problems(status);
     let missing = status.missing_channel.as_ref().map(|channel| {
         let word = Color::Red.paint("PROBLEM", colors);
-        format!("{word} channel {channel} is on no node; next: {join}\n")
+        format!("{word} no node has joined channel {channel}; next: {join}\n")
     });
     let lines = problems.iter().map(|problem| problem.text(colors));
     let lines: String = missing.into_iter().chain(lines).collect();

@@ -12,7 +12,7 @@ pub(super) enum Kind {
     Unreachable,
     NotReady,
     Warning,
-    /// Something that could not be determined, and why.
+    /// A check that could not be completed, with the reason.
     Note,
 }
 

@@ -114,7 +114,7 @@ fn missing_member_is_one_warning_and_degrades_status() {
     let text = show(&status, "", false);
     let end = "
 warning mych at n1:7050, n2:7050: n3:7050 (member 3) does not answer the leader (member_missing)
-   next: find out why that member does not answer before another one fails
+   next: find out why that member does not respond before another one fails
 
 degraded: 2 of 2 nodes ready, 1 warning
 ";
@@ -141,7 +141,7 @@ fn missing_channel_is_reported_with_join_command() {
     };
     let text = show(&status, "ordain channel join --block other.block", false);
     let end = "
-PROBLEM channel other is on no node; next: ordain channel join --block other.block
+PROBLEM no node has joined channel other; next: ordain channel join --block other.block
 note n1:7050: its version is not known
 
 degraded: 1 of 1 node ready, 1 problem

@@ -12,7 +12,7 @@ use crate::history::{Ancestry, HistoryError, advance};
 
 #[derive(Debug)]
 pub(super) struct BlockVerifier {
-    /// Proves the blocks up to the one at which `chain` began.
+    /// Verifies the blocks up to the first block of `chain`.
     ancestry: Ancestry,
     /// Verifies the blocks after that one.
     chain: ChainVerifier,

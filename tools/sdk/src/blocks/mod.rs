@@ -36,7 +36,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The first block to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FirstBlock {
-    /// This block. The one before it must exist.
+    /// The given block. The preceding block must exist.
     Number(BlockNumber),
     /// The block that contains this cursor position.
     Place(Place),
@@ -157,7 +157,8 @@ async fn begin(
         }
     };
     let trust = channel.trust().await?;
-    // A faulty orderer can claim any height, with a config in each block. An honest one has few after the newest known config.
+    // A Byzantine orderer can claim any height, with a config in every block. A correct orderer has few config blocks
+    // after the newest known one.
     let is_claimed = *first == FirstBlock::Next && trust.is_bft();
     let time_max = if is_claimed {
         channel.options.silence
@@ -170,7 +171,7 @@ async fn begin(
     )
     .await;
     let check =
-        check.map_err(|_| NodeError::Temporary("the newest block was not proven in time".to_owned()))??;
+        check.map_err(|_| NodeError::Temporary("timed out verifying the newest block".to_owned()))??;
     Ok((connection, number, trust, check))
 }
 
@@ -283,7 +284,7 @@ impl Reader {
                 return Ok(StreamEvent::OtherSource);
             }
         };
-        let ended = || NodeError::Temporary("the orderer ended delivery".to_owned());
+        let ended = || NodeError::Temporary("the orderer closed the deliver stream".to_owned());
         let block = answer
             .ok()
             .transpose()?

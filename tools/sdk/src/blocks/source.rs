@@ -48,7 +48,7 @@ impl ReadError {
 /// The errors of the nodes that were asked, with their indexes.
 pub type ReadErrors = Vec<(usize, ReadError)>;
 
-/// The state of a node's chain. A greater tip is the better one to read from.
+/// The state of a node's chain. Nodes with a greater tip are preferred for reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tip {
     /// The node orders the channel, or is a peer. Other nodes may lack blocks.
@@ -60,7 +60,7 @@ pub struct Tip {
 /// The timeouts of a [`FailoverStream`].
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// The time without a block after which a node has failed.
+    /// Time without a block after which a node is considered failed.
     pub block: Duration,
     /// How long to retry after all nodes have failed. With zero, each node is asked once.
     pub retry: Duration,
@@ -76,7 +76,7 @@ pub struct BlockSource {
 }
 
 impl BlockSource {
-    /// Connects to no node yet. Methods take an index into `targets` as `node`, and panic if it is out of range.
+    /// Does not connect yet. Methods take an index into `targets` as `node`, and panic if it is out of range.
     pub fn new(targets: &[Target], signer: EnvelopeSigner, service: DeliverService) -> Self {
         Self {
             nodes: targets
@@ -262,7 +262,7 @@ mod tests {
         retry: Duration::ZERO,
     };
 
-    /// Nodes with these faults, which share a chain of 8 blocks.
+    /// Creates nodes with the given faults, sharing a chain of 8 blocks.
     async fn source(faults: &[Faults]) -> BlockSource {
         let (chain, mut targets) = (FakeOrderer::start(Faults::default(), 8, None).await.0, Vec::new());
         for faults in faults {

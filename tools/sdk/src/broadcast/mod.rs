@@ -99,7 +99,7 @@ pub enum BroadcastError {
     },
     /// The connection broke. The outcome of the in-flight envelopes is unknown.
     #[error(
-        "the stream broke with {unanswered} envelopes unanswered: {}",
+        "the stream broke with {unanswered} envelopes in flight: {}",
         describe(source)
     )]
     Broken {
@@ -110,8 +110,8 @@ pub enum BroadcastError {
         /// The gRPC status.
         source: Box<Status>,
     },
-    /// The server closed the stream without answering all envelopes.
-    #[error("the server ended the stream with {unanswered} envelopes unanswered")]
+    /// The server closed the stream without responding to all envelopes.
+    #[error("the server closed the stream with {unanswered} envelopes in flight")]
     Ended {
         /// Acknowledged envelopes of this stream.
         acknowledged: u64,

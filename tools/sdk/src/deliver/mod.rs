@@ -105,7 +105,7 @@ pub(crate) fn explanation(status: i32) -> &'static str {
             ": the identity does not satisfy the channel's readers policy, or has expired"
         }
         Ok(common::Status::NotFound) => ": the node does not serve this channel, or has no such block",
-        Ok(common::Status::ServiceUnavailable) => ": the channel has no working consensus at the moment",
+        Ok(common::Status::ServiceUnavailable) => ": the channel currently has no working consensus",
         Ok(common::Status::InternalServerError) => {
             ": the next block is corrupt on the node's disk, and no other node has supplied it; run `ordain \
              doctor` to identify it"

@@ -139,7 +139,7 @@ impl Consensus {
         }
     }
 
-    /// Members that the leader does not hear from; none if there is no leader, or if that is unknown.
+    /// Members that do not respond to the leader. Empty if there is no leader, or if this is unknown.
     pub fn missing(&self) -> Vec<u64> {
         if self.leader == 0 || self.active.is_empty() {
             return Vec::new();

@@ -14,7 +14,7 @@ use super::{AdminClient, AdminError, ChannelInfo, form};
 /// implementations would ignore a parameter on the standard path and fetch all blocks.
 pub const JOIN_RECENT_PATH: &str = "/participation/v1/join-recent";
 
-/// A block that an operator vouches for: `NUMBER@HASH`, with the hash of its header in hex.
+/// A block that the operator trusts: `NUMBER@HASH`, with its header hash in hex.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrustedBlock {
     /// Number of the block.

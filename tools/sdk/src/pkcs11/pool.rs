@@ -52,7 +52,7 @@ struct Shared {
     is_failing: AtomicBool,
     /// Notified when a job is queued or the pool is closed.
     work: Condvar,
-    /// Notified when a fault, a thread or the pool ends.
+    /// Notified when a fault clears, a thread exits or the pool closes.
     changed: Condvar,
 }
 

@@ -69,7 +69,7 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
 }
 
 impl RaftOptions {
-    /// The position of the options, or where they would be.
+    /// The position of the options, or their expected position if they are missing.
     fn at_or(&self, raft: &ValuePosition) -> ValuePosition {
         if self.at == ValuePosition::default() {
             raft.key("Options")

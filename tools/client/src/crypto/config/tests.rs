@@ -93,7 +93,7 @@ fn ca_section_sets_name_location_and_key_type() {
 }
 
 #[test]
-fn the_admin_keeps_p256_and_orderer_organisations_have_no_users() {
+fn admin_keeps_p256_and_orderer_orgs_have_no_users() {
     let org = orgs("OrdererOrgs: [{Domain: o, Users: {Count: 3, PublicKeyAlgorithm: RSA}, CA: {PublicKeyAlgorithm: ed25519}}]")
         .unwrap()
         .remove(0);

@@ -269,7 +269,7 @@ async fn unresponsive_node_times_out() {
     let report = run_impatiently(faults).await;
     assert!(!report.ok);
     assert_eq!((report.acknowledged, report.missing), (10, 0));
-    assert!(report.failures[0].contains("no answer within 3s"), "{report}");
+    assert!(report.failures[0].contains("no response within 3s"), "{report}");
 }
 
 #[tokio::test]

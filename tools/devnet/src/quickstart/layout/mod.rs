@@ -81,7 +81,7 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> LayoutError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCount {
     Exactly(usize),
-    /// For a new folder. An existing one may have any number.
+    /// The node count for a new folder. An existing folder may have any number of nodes.
     IfNew(usize),
 }
 

@@ -44,7 +44,7 @@ impl CertificateArgs {
     fn read_some(&self) -> Result<TlsChange, Failure> {
         let read = self.read()?;
         if read == TlsChange::default() {
-            return Err(Failure::usage("no certificate is given").hint("give it with --tls-cert FILE"));
+            return Err(Failure::usage("no certificate specified").hint("specify it with --tls-cert FILE"));
         }
         Ok(read)
     }
@@ -112,8 +112,8 @@ impl ProgressArgs {
         match session.progress(address, self.node_admin.as_ref()).await {
             Progress::Follows => Vec::new(),
             Progress::Behind(why) => vec![format!(
-                "{address} does not follow {channel} yet: {why}. Until it does, one more failure can stop the channel: let it join \
-                 first (ordain channel join)"
+                "{address} is not following {channel} yet: {why}. Until it is, one more failure can stop the \
+                 channel: join it to the channel first (ordain channel join)"
             )],
             Progress::Unknown => vec![format!(
                 "cannot determine whether {address} follows {channel}; until it does, it counts as a failed \

@@ -1,4 +1,4 @@
-//! The arguments of each task, and its edit.
+//! The arguments and the config edit of each task.
 
 mod consenters;
 mod organisations;

@@ -177,8 +177,9 @@ fn require_running<'a>(
         ))
         .hint("run ordain config rotate first")),
         Some(keys) if keys.channels.iter().all(|listed| listed.name != channel.as_str()) => Err(
-            Failure::new(format!("consenter {address} does not order channel {channel}"))
-                .hint("let it join (ordain channel join), and wait until ordain status shows no lag"),
+            Failure::new(format!("consenter {address} does not order channel {channel}")).hint(
+                "join it to the channel (ordain channel join), and wait until ordain status shows no lag",
+            ),
         ),
         _ => Ok(node),
     }

@@ -102,7 +102,7 @@ fn remaining(
         ConsensusState::Maintenance if kind == to => Ok(vec![Step::maintenance(false)]),
         ConsensusState::Normal if kind == to => Ok(Vec::new()),
         _ => Err(Failure::new(format!(
-            "a channel of consensus type {kind} in state {state} cannot be moved to {to}"
+            "cannot migrate a channel of consensus type {kind} in state {state} to {to}"
         ))),
     }
 }

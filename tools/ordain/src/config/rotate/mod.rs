@@ -182,8 +182,8 @@ impl Rotation {
         }
         if let Some(lag) = longest {
             eprintln!(
-                "the admin listener of {silent} does not answer: waiting {lag:?} for the channels to refresh \
-                 their active members"
+                "the admin listener of {silent} does not respond: waiting {lag:?} for the channels to \
+                 refresh their active members"
             );
             tokio::time::sleep(lag).await;
         }

@@ -53,7 +53,7 @@ pub(super) fn admins(file: &ConnectionFile, named: &[String]) -> Result<Vec<(Str
         return Err(Failure::usage(format!("the admin listener of {name} is not known")).hint(hint));
     }
     if file.orderers.is_empty() {
-        return Err(Failure::usage("no node with an admin listener is given").hint(hint));
+        return Err(Failure::usage("no node with an admin listener specified").hint(hint));
     }
     file.orderers
         .retain(|node| named.is_empty() || named.iter().any(|name| is(node, name)));

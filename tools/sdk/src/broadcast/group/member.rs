@@ -1,4 +1,4 @@
-//! The stream to one orderer of a group, opened again whenever it ends.
+//! The stream to one orderer of a group. It is reopened whenever it closes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
