@@ -208,10 +208,13 @@ fn save_pending(driver: &mut impl ClusterDriver, ended: &Ended) -> Option<LogWri
     let count = write.saved.as_ref().map_or(0, |saved| saved.waiting());
     if count > 0 {
         let (why, when) = match ended {
-            Ended::Halted => ("the node stopped first", "after the next start"),
+            Ended::Halted => (
+                "the node stopped before the envelope was ordered",
+                "after the next start",
+            ),
             Ended::NotMember => (NO_CONSENTER, AFTER_REJOIN),
             Ended::LostLog { reason } => (&reason[..], AFTER_REJOIN),
-            Ended::OtherType => (OTHER_TYPE, "under that type"),
+            Ended::OtherType => (OTHER_TYPE, "with the new consensus type"),
         };
         driver.log_saved(count, when);
         let reason = format!("{why}; the node keeps it and orders it {when}");

@@ -180,7 +180,7 @@ pub(crate) fn read_block(
 
 /// Why a block was not written. Whether it is in the ledger is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("block {} is not written: {reason}", number.0)]
+#[error("cannot write block {}: {reason}", number.0)]
 pub struct WriteError {
     pub number: BlockNumber,
     pub reason: String,

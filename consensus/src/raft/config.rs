@@ -15,7 +15,7 @@ use crate::wal::{RetiredLogOrigin, SharedWal};
 
 /// Upper limit for the default of [`RaftNode::leader_wait`].
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Limits what a config may ask for, so that sums of several timeouts do not overflow.
+/// Upper limit for the configured election timeout, so that sums of timeouts do not overflow.
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
 
 /// Node-wide Raft settings.

@@ -1,8 +1,8 @@
 //! Reduces the log of a channel that is removed from this node alone.
 //!
-//! The ledger is deleted, but term, vote and confirmed entries must stay. A checkpoint replaces older entries, so a
-//! member that rejoins is like one whose ledger is behind a checkpoint (ADR 019). The newest entries stay although they
-//! are committed: their blocks may be in no other ledger yet.
+//! The ledger is deleted, but the term, vote and acknowledged entries must be kept. A checkpoint replaces older
+//! entries, so a rejoining member behaves like a member whose ledger lags its checkpoint (ADR 019). The newest entries
+//! are kept even though they are committed, because their blocks may not be in any other ledger yet.
 
 use prost::Message as _;
 use protos::wire::common::Block;
@@ -16,7 +16,7 @@ use crate::wal::{
 /// Maximum bytes of committed entries to keep; far more than members lag in a healthy cluster.
 const KEPT_BYTES: usize = 2 << 20;
 
-/// The write that reduces `log`; none if this node has never participated, or the log is reduced already.
+/// Returns the write that reduces `log`, or `None` if this node has never participated or the log is already reduced.
 pub fn retire(log: &LogState, retired: RetiredLogOrigin) -> Option<LogWrite> {
     if log.identity.is_none() || log.retired.is_some() {
         return None;
@@ -42,7 +42,7 @@ pub fn retire(log: &LogState, retired: RetiredLogOrigin) -> Option<LogWrite> {
     Some(write)
 }
 
-/// A checkpoint at a committed entry; none without a block.
+/// Builds a checkpoint at a committed entry. Returns `None` if the log has no block.
 fn checkpoint(log: &LogState) -> Option<Checkpoint> {
     let before = log.checkpoint.as_ref();
     let covered = before.map_or(0, |checkpoint| checkpoint.index);

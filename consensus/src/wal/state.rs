@@ -20,7 +20,7 @@ pub struct LogState {
     pub members: MembersAt,
     /// Replaces the compacted entries.
     pub checkpoint: Option<Checkpoint>,
-    /// Consecutive. The first one follows the checkpoint, or is older.
+    /// Consecutive entries, starting at or before the first index after the checkpoint.
     pub entries: Vec<LogEntry>,
     /// Set if the channel and its ledger were removed from this node. The other fields predate the removal.
     pub retired: Option<RetiredLogOrigin>,
@@ -123,7 +123,7 @@ impl Identity {
         }
     }
 
-    /// For a log that cannot be read.
+    /// Creates the identity for a log that cannot be read.
     pub fn unreadable(id: ConsenterId, why: &str) -> Self {
         let reason = format!(
             "the raft log cannot be read: remove this node from the consenters and add it again ({why})"
@@ -131,7 +131,7 @@ impl Identity {
         Self::without_log(id, reason)
     }
 
-    /// For the only member of a channel that has blocks and no log. The blocks may be an old backup.
+    /// Creates the identity for a channel's only member that has blocks but no log. The blocks may be an old backup.
     pub fn unproven(id: ConsenterId) -> Self {
         let reason = format!(
             "{UNPROVEN} next: if they are, stop this node, run `orderer ledger accept-copy`, and start it again"
@@ -174,8 +174,8 @@ impl Identity {
     }
 }
 
-/// The members that are known to have participated in a channel. From them a member without a log learns that it has
-/// forgotten nothing (ADR 017).
+/// The members known to have participated in a channel. A member without a log uses this list to establish that it is
+/// new and has not forgotten a vote (ADR 017).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TakenPart {
     /// The term of the hard state at the time of writing. Versions without this record do not update it.
@@ -217,7 +217,7 @@ pub struct SavedEnvelopes {
     pub incarnation: u64,
     /// Forwarding numbers assigned in that term.
     pub numbers: u64,
-    /// How many of `envelopes`, from the first, it forwarded to the leader of that term.
+    /// Number of leading `envelopes` that were forwarded to the leader of that term.
     pub forwarded: u64,
     /// The last block that was searched for the envelopes.
     pub seen: BlockNumber,
@@ -226,7 +226,7 @@ pub struct SavedEnvelopes {
 }
 
 impl SavedEnvelopes {
-    /// How many still wait for a block.
+    /// Returns the number of envelopes that are not yet in a block.
     pub fn waiting(&self) -> usize {
         let is_pending = |saved: &&SavedEnvelope| saved.state == EnvelopeState::Pending;
         self.envelopes.iter().filter(is_pending).count()
@@ -240,7 +240,7 @@ pub struct SavedEnvelope {
     pub kind: SubmissionKind,
     /// The config sequence of that check.
     pub config_seq: ConfigSeq,
-    /// Its number among those forwarded to the leader of the term, if it may have to be forwarded again.
+    /// The forwarding number in that term, if the envelope may need to be retransmitted.
     pub number: Option<u64>,
     /// The newest block when it was first forwarded to a leader; none if it never was.
     pub forwarded_at: Option<BlockNumber>,
@@ -282,7 +282,7 @@ pub struct Checkpoint {
     pub voters: Vec<ConsenterId>,
     /// Number of the newest block at or before that entry.
     pub block_number: BlockNumber,
-    /// That block as its entry had it: header and data, metadata of five empty slots (`docs/spec/wire.md` §12).
+    /// The block as stored in its entry: header, data, and five empty metadata slots (`docs/spec/wire.md` §12).
     pub block: Bytes,
 }
 
@@ -350,9 +350,9 @@ pub struct LogWrite {
     /// Deletes all entries and the checkpoint first: a leader has sent a new checkpoint, or the log belongs to a former id or
     /// to another chain.
     pub resets: bool,
-    /// The channel is removed from this node. Boxed, as it is rare and writes are not.
+    /// Marks the channel as removed from this node. Boxed to keep the common write small.
     pub retires: Option<Box<RetiredLogOrigin>>,
-    /// The channel is back on this node, and its log continues.
+    /// Marks the channel as rejoined on this node; its log is resumed.
     pub returns: bool,
     /// Overwrite the entries at their indexes, and truncate all later ones.
     pub entries: Vec<LogEntry>,

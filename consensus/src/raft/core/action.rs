@@ -16,15 +16,15 @@ use crate::ticket::{Outcome, TicketId, TimerToken};
 use crate::transport::{ClusterMessage, MessageKind, Peer};
 use crate::wal::LogWrite;
 
-/// The driver starts actions in order, before it passes the next event. Long ones report back as an event; none waits
-/// for another, so heartbeats continue while the disk is busy.
+/// The driver starts actions in order, before it passes the next event. Long-running actions report completion with an
+/// event. No action waits for another, so heartbeats continue while the disk is busy.
 #[derive(Debug, PartialEq)]
 #[must_use]
 pub enum Action {
     /// Write to the log, in order; report [`Event::Persisted`](super::Event::Persisted). Several may be made durable
     /// by one sync and reported by the last number.
     Persist {
-        /// Increases by one.
+        /// Consecutive write number.
         number: u64,
         write: LogWrite,
     },
@@ -75,8 +75,8 @@ pub enum Action {
         /// Consensus metadata of the last config that this node applied.
         members: Bytes,
     },
-    /// Fetch the newest config block of other orderers; report [`Event::NewestConfig`](super::Event::NewestConfig) if
-    /// one answers.
+    /// Fetch the newest config block from other orderers; report [`Event::NewestConfig`](super::Event::NewestConfig) if
+    /// any responds.
     FetchNewestConfig,
     /// Query the height of a candidate at its own address; report
     /// [`Event::CandidateHeight`](super::Event::CandidateHeight) if it responds.
@@ -200,7 +200,7 @@ pub enum Notice {
         number: BlockNumber,
         reason: String,
     },
-    /// The channel has changed to another consensus type: this chain ends soon.
+    /// The channel has changed to another consensus type, so this chain will stop soon.
     TypeChanged {
         number: BlockNumber,
         kind: String,

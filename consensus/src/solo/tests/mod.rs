@@ -272,7 +272,7 @@ async fn failed_write_stops_chain_with_reason() {
     settle().await;
     world.support.release(1);
 
-    let reason = "block 2 is not written: disk gone".to_owned();
+    let reason = "cannot write block 2: disk gone".to_owned();
     let written = Ok(BlockNumber(1));
     let unknown = Err(TicketError::Unknown { reason });
     let mut expected = vec![written; 3];
@@ -288,7 +288,7 @@ async fn failed_write_stops_chain_with_reason() {
     let refused = world.chain.enqueue(normal("late", 10, 1)).await.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "chain is stopped: block 2 is not written: disk gone"
+        "chain is stopped: cannot write block 2: disk gone"
     );
     assert_eq!(refused, EnqueueError::Failed(failure.clone()));
     assert!(*world.chain.errored().borrow());

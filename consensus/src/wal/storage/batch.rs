@@ -1,4 +1,4 @@
-//! Turns several writes into one batch of the engine, checked against its content.
+//! Combines several writes into one engine batch, validated against the engine's contents.
 //!
 //! The engine panics if entries have a gap, so gaps are refused here.
 

@@ -1,4 +1,4 @@
-//! Recognises a copied log folder.
+//! Detects whether the log directory is a copy.
 //!
 //! ```text
 //! create `marker-<n>`, durably ──> name it in the log, durably ──> remove the others

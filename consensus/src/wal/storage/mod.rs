@@ -211,7 +211,7 @@ impl EngineLog {
             .count()
     }
 
-    /// How many batches were written and synced since it was opened.
+    /// Returns the number of batches written and synced since the log was opened.
     pub fn syncs(&self) -> u64 {
         self.state().syncs
     }
@@ -414,7 +414,7 @@ struct Maintenance {
 }
 
 impl Maintenance {
-    /// The thread ends when the sender is dropped.
+    /// Starts the maintenance thread, which exits when the sender is dropped.
     fn start(self) -> Result<(mpsc::Sender<()>, JoinHandle<()>), LogError> {
         let (stop, stopped) = mpsc::channel();
         let folder = self.folder.clone();

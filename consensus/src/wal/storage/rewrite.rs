@@ -1,8 +1,8 @@
 //! Recovery after a failed sync.
 //!
-//! The engine panics if a sync fails, and must not be used after that. Network file systems and thin volumes may report
-//! a full disk only then. The page cache keeps the data that the disk did not take, and later syncs do not fail for it.
-//! So these files are written again at a restart, or the next crash would lose the data.
+//! The engine panics if a sync fails, and must not be used afterwards. Network file systems and thin volumes may report
+//! a full disk only at sync time. The unwritten data stays in the page cache, and later syncs report no error for it.
+//! The files are therefore rewritten at a restart; otherwise the next crash would lose the data.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

@@ -38,7 +38,7 @@ impl SnapDir {
         self.root.join(channel.as_str())
     }
 
-    /// Creates the channel's folder, and the file of `newest` if it is missing or damaged.
+    /// Creates the channel's directory, and the file for `newest` if it is missing or corrupt.
     pub(super) fn heal(&self, channel: &ChannelId, newest: Option<&Checkpoint>) -> io::Result<()> {
         let folder = self.folder(channel);
         std::fs::create_dir_all(&folder)?;

@@ -348,7 +348,7 @@ fn promises() -> LogWrite {
     }
 }
 
-/// Channels `ch1` and `ch2`, of which the first has a damaged entry or checkpoint.
+/// Creates channels `ch1` and `ch2`; the first has a corrupt entry or checkpoint.
 fn with_damaged(checkpoint_too: bool) -> World {
     let mut world = World::new();
     world.write("ch1", promises());
@@ -398,7 +398,7 @@ fn corrupt_entry_or_checkpoint_loses_only_its_channel() {
 }
 
 #[test]
-fn a_channel_is_removed_without_reading_its_damaged_log() {
+fn channel_with_corrupt_log_is_removed_without_reading_it() {
     let retired = RetiredLogOrigin {
         genesis: [1; 32],
         first: None,

@@ -8,7 +8,7 @@ const VERSION: u8 = 1;
 
 /// The record is corrupt or has a newer version.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("these {len} bytes are not a record of version {VERSION}")]
+#[error("invalid record of {len} bytes: expected format version {VERSION}")]
 pub struct InvalidRecord {
     len: usize,
 }

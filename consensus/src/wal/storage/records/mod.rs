@@ -1,4 +1,4 @@
-//! The small records of a channel, and its checkpoint, as bytes. Simulated nodes write the same ones.
+//! Binary encoding of a channel's small records and its checkpoint. Simulated nodes use the same encoding.
 //!
 //! Each begins with the version byte 1; integers are little-endian, of fixed width.
 //!
@@ -10,9 +10,9 @@
 //! | identity | id, votes from, pulled: `u64` each; then the byte 0, or 1 and the reason of the loss as UTF-8 |
 //! | hard state | term, vote, commit: `u64` each |
 //! | members | index `u64`, then each id `u64` |
-//! | retired | hash of the genesis block, 32 bytes; the byte 0, or 1 and the hash of block 1; metadata to the end. Nothing at all: not retired |
-//! | unordered | term, incarnation, numbers given, count forwarded, last block looked through: `u64` each; then each envelope: config sequence, its number or 0, the newest block when it was forwarded or 0, length: `u64` each; four bytes (1 if it is a config; 1 if it has a number; 1 if it was forwarded; 0 waits, 1 seen, 2 given up); its bytes. Nothing at all: none |
-//! | taken part | term, the first id of which it is known: `u64` each; then each id `u64` |
+//! | retired | hash of the genesis block, 32 bytes; the byte 0, or 1 and the hash of block 1; metadata to the end. Empty if not retired |
+//! | unordered | term, incarnation, numbers assigned, count forwarded, last block searched: `u64` each; then each envelope: config sequence, its number or 0, the newest block when it was forwarded or 0, length: `u64` each; four bytes (1 if it is a config; 1 if it has a number; 1 if it was forwarded; 0 pending, 1 ordered, 2 abandoned); its bytes. Empty if there are no envelopes |
+//! | taken part | term, the id from which the list is complete: `u64` each; then each id `u64` |
 //! | checkpoint | index, term, block number, count of voters: `u64` each; each voter `u64`; the block to the end |
 
 use bytes::Bytes;
