@@ -1,9 +1,10 @@
 //! The thread that writes the logs of all channels of a node, for raft and BFT.
 //!
-//! Writes that arrive during a sync are batched into the next one, so 500 channels cost the disk hardly more than one.
+//! Writes that arrive during a sync are batched into the next sync, so 500 channels cost little more disk time than
+//! one.
 //!
-//! On a full disk the thread retries, and confirms nothing meanwhile. Any other error fails the affected chains: all of them if
-//! the log is broken, else the one whose write is invalid.
+//! On a full disk the thread retries, and acknowledges nothing in the meantime. Any other error fails the affected
+//! chains: all chains if the log is broken, otherwise only the chain whose write is invalid.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -22,13 +23,13 @@ const WRITE_OVERHEAD_BYTES: usize = 128;
 /// Retry interval on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Handle of the thread, which ends when all handles are dropped.
+/// Handle to the writer thread, which exits when all handles are dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct LogWriter {
     jobs: mpsc::Sender<Job>,
 }
 
-/// One channel's handle of the thread.
+/// One channel's handle to the writer thread.
 #[derive(Debug)]
 pub(crate) struct ChannelLog {
     channel: ChannelId,
@@ -46,7 +47,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Why nothing more will be written.
+    /// Returns the fatal error that prevents further writes, if any.
     pub(crate) fn failure(&self) -> Option<&LogError> {
         self.error.as_ref().filter(|error| !error.is_disk_full())
     }
@@ -80,7 +81,7 @@ impl LogWriter {
         Self { jobs }
     }
 
-    /// A handle for one run of its chain.
+    /// Creates a handle for one run of a channel's chain.
     pub(crate) fn channel(&self, channel: ChannelId) -> ChannelLog {
         let (progress, seen) = watch::channel(Progress::default());
         ChannelLog {
@@ -113,7 +114,7 @@ impl ChannelLog {
         self.seen.borrow_and_update().clone()
     }
 
-    /// Ready when the write of this number is durable, or never will be.
+    /// Completes when the write with this number is durable or has failed permanently.
     pub(crate) async fn settled(&mut self, number: u64) {
         let settled = |progress: &Progress| progress.persisted >= number || progress.failure().is_some();
         let _ = self.seen.wait_for(settled).await;
@@ -159,7 +160,7 @@ fn write_all(log: &dyn Wal, mut jobs: Vec<Job>) {
     }
 }
 
-/// Writes; tries again while the disk is full.
+/// Writes a batch, retrying while the disk is full.
 fn write_retrying(log: &dyn Wal, writes: &[(ChannelId, LogWrite)], jobs: &[Job]) -> Result<(), LogError> {
     if writes.is_empty() {
         return Ok(());
@@ -318,7 +319,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_disk_is_waited_out() {
+    async fn write_is_retried_until_disk_has_space() {
         let log = Arc::new(FakeLog::default());
         let (path, source) = ("wal".into(), Arc::new(std::io::Error::other("no space")));
         log.answers

@@ -358,8 +358,8 @@ impl BftCore {
         }
     }
 
-    /// Starts a silence if a block proves that the log lacks votes, as after a join with a new disk. Restarts the silence if the
-    /// block proves that its goal is too low.
+    /// Stops voting if a block proves that the log lacks votes, as after a join with a new disk. Restarts the
+    /// non-voting period if the block proves that its goal is too low.
     fn detect_lost_votes(&mut self, block: &Block, ctx: &mut Step<'_>) {
         let silence = self.silence.as_ref();
         let reach = silence.map_or(Some(self.log.reach()), Silence::reach);

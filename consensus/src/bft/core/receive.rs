@@ -123,7 +123,7 @@ impl BftCore {
 
     fn send_state(&self, to: ConsenterId, ctx: &mut Step<'_>) {
         let state = self.snapshot();
-        // The running view belongs to a later sequence than the one that this member could report.
+        // The running view belongs to a later sequence than the sequence that this member could report.
         if state.lacks_blocks {
             return;
         }

@@ -92,8 +92,8 @@ impl Silence {
         self.goal.as_ref().is_some_and(|goal| goal.is_passed(state))
     }
 
-    /// The position of the other members, once enough have responded. Of the highest f+1 states one is honest, so Byzantine
-    /// members cannot silence this one permanently.
+    /// Returns the position of the other members, once enough have responded. At least one of the highest f+1 states is
+    /// from a correct member, so Byzantine members cannot silence this member permanently.
     fn attested_position(&self, members: &Membership) -> Option<Position> {
         let states: Vec<_> = members.others().filter_map(|id| self.states.get(&id)).collect();
         if states.len() + 1 < members.config().quorum() {
@@ -127,7 +127,7 @@ impl Silence {
         });
         goal.position.view = goal.position.view.max(attested.view);
         goal.position.sequence = goal.position.sequence.max(attested.sequence);
-        // A single state may be the only honest one. A false one only makes this member wait for the sequence.
+        // A single state may be the only correct one. A false state only makes this member wait for the sequence.
         let reported = self.states.values().map(|state| state.view);
         goal.starting_view = reported.fold(goal.starting_view, u64::max);
         // States do not show a view change in progress, but its requests are repeated within this interval.

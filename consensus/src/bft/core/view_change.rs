@@ -134,7 +134,8 @@ impl ViewChanger {
         if has_cause && !self.is_requesting {
             self.request_next_view(members, ctx);
         } else if !has_cause && self.is_requesting && state.is_in_view() && is_alone {
-            // No member can have left the view because of this request. One that leaves returns only in a later view.
+            // No member can have left the view because of this request: a member that leaves returns only in a later
+            // view.
             self.stop_waiting();
         }
     }

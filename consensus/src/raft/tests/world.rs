@@ -105,8 +105,8 @@ impl World {
     fn open(&self, consenter: &RaftConsenter, id: u64) -> Result<Arc<dyn Chain>, HandleChainError> {
         let metadata = {
             let ledger = self.node(id).ledger.lock().unwrap();
-            let said = block::orderer_metadata(ledger.last().unwrap()).unwrap();
-            ConsenterMetadata(said.unwrap_or_default().consenter_metadata)
+            let recorded = block::orderer_metadata(ledger.last().unwrap()).unwrap();
+            ConsenterMetadata(recorded.unwrap_or_default().consenter_metadata)
         };
         let support = Support {
             channel: ChannelId::parse("testchannel").unwrap(),
