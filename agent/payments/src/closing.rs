@@ -95,7 +95,7 @@ impl Payments {
             async move {
                 let closed = match arbitrator.force_close_contract(id.clone()).await {
                     Ok(()) | Err(ArbError::AlreadyClosed) => Ok(()),
-                    Err(error) => Err(told(error, &id)),
+                    Err(error) => Err(to_payment_error(error, &id)),
                 };
                 let _ = answer.send(closed); // the caller may have stopped waiting
             }
@@ -154,17 +154,17 @@ impl Payments {
         self.wait_until(id, |channel| channel.is_none()).await
     }
 
-    /// Waits until the payment channel's entry on the ordering channel satisfies `is_so`, which receives `None` if
+    /// Waits until the payment channel's entry on the ordering channel satisfies `condition`, which receives `None` if
     /// there is no entry.
     async fn wait_until(
         &self,
         id: &Id,
-        is_so: impl Fn(Option<PaymentChannel>) -> bool,
+        condition: impl Fn(Option<PaymentChannel>) -> bool,
     ) -> Result<(), PaymentError> {
         let mut position = self.0.replica.position();
         loop {
             position.mark_unchanged();
-            if is_so(self.in_state(id)?) {
+            if condition(self.in_state(id)?) {
                 return Ok(());
             }
             position.changed().await.map_err(|_| PaymentError::Stopping)?;
@@ -201,7 +201,7 @@ impl Payments {
                 && event.kind == "AdjudicatorEvent"
                 && let Ok(event) = AdjudicatorEvent::decode(event.data.clone())
             {
-                self.happened(event).await?;
+                self.handle_event(event).await?;
             }
             *next = number + 1;
         }
@@ -226,7 +226,7 @@ impl Payments {
         }
     }
 
-    async fn happened(&self, event: AdjudicatorEvent) -> Result<(), StoreError> {
+    async fn handle_event(&self, event: AdjudicatorEvent) -> Result<(), StoreError> {
         let id = event.family;
         match event.kind {
             Some(Kind::Opened(opened)) => {
@@ -263,7 +263,7 @@ pub(super) async fn wait_for_state(error: &StoreError) {
     sleep(PAUSE).await;
 }
 
-fn told(error: ArbError, id: &Id) -> PaymentError {
+fn to_payment_error(error: ArbError, id: &Id) -> PaymentError {
     match error {
         ArbError::Payment(error) => error,
         ArbError::Store(error) | ArbError::Log(LogError::Store(error)) => PaymentError::Store(error),

@@ -175,12 +175,12 @@ mod tests {
 
     #[test]
     fn splitting_is_advised_only_for_nonzero_forward_limit() {
-        let told = |most| {
+        let message = |most| {
             let asset = "eur".to_owned();
             PaymentError::TooMuch { asset, most }.to_string()
         };
-        assert!(told(500).ends_with("at most 500 eur; choose another route, or pay in parts"));
-        let nothing = told(0);
+        assert!(message(500).ends_with("at most 500 eur; choose another route, or pay in parts"));
+        let nothing = message(0);
         assert!(nothing.contains("eur=AMOUNT to its Channel.Forward"), "{nothing}");
         assert!(!nothing.contains("in parts"), "{nothing}");
     }

@@ -202,8 +202,8 @@ mod tests {
             }
         };
         // The total exceeds the frame size limit.
-        let (said, ()) = tokio::join!(outgoing.say(vec![large; 5]), reading);
-        said.unwrap();
+        let (sent, ()) = tokio::join!(outgoing.say(vec![large; 5]), reading);
+        sent.unwrap();
     }
 
     /// The peer may send the first bytes of another protocol immediately after its proof.
@@ -221,9 +221,9 @@ mod tests {
         let (_client, met) = tokio::join!(client, meet(there, &bob, &channel, false));
         let met = met.unwrap();
         assert!(met.asks_for_guard);
-        let mut said = [0; 8];
-        met.into_stream().read_exact(&mut said).await.unwrap();
-        assert_eq!(&said, b"guard me");
+        let mut sent = [0; 8];
+        met.into_stream().read_exact(&mut sent).await.unwrap();
+        assert_eq!(&sent, b"guard me");
     }
 
     #[tokio::test]

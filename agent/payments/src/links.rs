@@ -84,7 +84,7 @@ struct Shared {
     channel: ChannelTag,
     tls: Option<MemberTls>,
     to: Mutex<BTreeMap<Account, Outbox>>,
-    heard: mpsc::Sender<PeerEvent>,
+    event_sender: mpsc::Sender<PeerEvent>,
     /// The current config. Certificates of its organisations are accepted.
     config: watch::Receiver<Arc<Bundle>>,
     instances: Instances,
@@ -100,14 +100,14 @@ impl Links {
         tls: Option<MemberTls>,
         config: watch::Receiver<Arc<Bundle>>,
     ) -> (Self, mpsc::Receiver<PeerEvent>) {
-        let (heard, inbox) = mpsc::channel(WAITING_MAX);
+        let (event_sender, inbox) = mpsc::channel(WAITING_MAX);
         let shared = Shared {
             life,
             key,
             channel,
             tls,
             to: Mutex::default(),
-            heard,
+            event_sender,
             config,
             instances: Instances::default(),
             guard_accounts: Mutex::default(),
@@ -128,7 +128,7 @@ impl Links {
     /// Installs a fake connection to a member and returns the messages sent to it.
     #[cfg(test)]
     pub(crate) fn stand_in(&self, account: Account) -> mpsc::Receiver<Vec<PairMessage>> {
-        let (messages, said) = mpsc::channel(WAITING_MAX);
+        let (messages, queued) = mpsc::channel(WAITING_MAX);
         let stand_in = Outbox {
             number: 0,
             messages,
@@ -138,7 +138,7 @@ impl Links {
             alive: watch::channel(()).1,
         };
         self.0.to.lock().insert(account, stand_in);
-        said
+        queued
     }
 
     /// Sends messages to a member if it is connected. Lost messages have to be sent again after the next `Connected`.
@@ -401,15 +401,15 @@ impl Links {
         }
         let gone = || io::Error::other("the agent is stopping");
         self.0
-            .heard
+            .event_sender
             .send(PeerEvent::Connected(account))
             .await
             .map_err(|_| gone())?;
         let sending = async {
-            let mut said = Vec::new();
+            let mut queued = Vec::new();
             // Batch queued messages, because one write costs the same regardless of the number of messages.
-            while waiting.recv_many(&mut said, WAITING_MAX).await > 0 {
-                outgoing.say(said.drain(..).flatten().collect()).await?;
+            while waiting.recv_many(&mut queued, WAITING_MAX).await > 0 {
+                outgoing.say(queued.drain(..).flatten().collect()).await?;
             }
             Ok(())
         };
@@ -419,7 +419,7 @@ impl Links {
                 let answer = self.0.instances.hear(account, &mut messages, &is_alive)?;
                 self.say(account, answer);
                 self.0
-                    .heard
+                    .event_sender
                     .send(PeerEvent::Said(account, messages))
                     .await
                     .map_err(|_| gone())?;
@@ -463,8 +463,8 @@ impl Links {
             }
             let mut alive = link.alive.clone();
             alive.mark_unchanged();
-            let told = vec![instances::other_instance(address.to_owned(), false)];
-            link.messages.try_send(told).ok()?;
+            let notice = vec![instances::other_instance(address.to_owned(), false)];
+            link.messages.try_send(notice).ok()?;
             (alive, link.address.clone())
         };
         let answered = timeout(instances::RESPONSE_TIMEOUT, alive.changed()).await;

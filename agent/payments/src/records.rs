@@ -103,9 +103,9 @@ impl Payments {
     }
 
     /// Dispatches messages of other members to the payment channels.
-    pub(super) async fn hear(self, mut heard: mpsc::Receiver<PeerEvent>) {
-        while let Some(heard) = heard.recv().await {
-            match heard {
+    pub(super) async fn hear(self, mut peer_events: mpsc::Receiver<PeerEvent>) {
+        while let Some(event) = peer_events.recv().await {
+            match event {
                 PeerEvent::Connected(account) => {
                     let handles: Vec<_> = self.0.handles.lock().values().cloned().collect();
                     for handle in handles.into_iter().filter(|handle| handle.partner == account) {

@@ -28,7 +28,7 @@ pub enum UnknownChannels {
 
 impl Payments {
     /// Catches up with the ordering channel, then starts everything that depends on it.
-    pub(super) async fn begin(self, heard: mpsc::Receiver<PeerEvent>) {
+    pub(super) async fn begin(self, peer_events: mpsc::Receiver<PeerEvent>) {
         self.gate().synced().await;
         // Later changes arrive as events.
         let next_event = self.0.replica.position().borrow().next_event;
@@ -39,7 +39,7 @@ impl Payments {
         self.0.is_ready.send_replace(true);
         self.0.life.spawn(self.clone().log_gate());
         self.0.life.spawn(self.clone().follow(next_event));
-        self.0.life.spawn(self.clone().hear(heard));
+        self.0.life.spawn(self.clone().hear(peer_events));
         self.0.life.spawn(self.clone().keep_routes());
         self.0.life.spawn(self.clone().keep_forgetting());
     }

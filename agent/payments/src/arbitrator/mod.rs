@@ -222,8 +222,8 @@ impl ChainArbitrator {
         let parts = &self.0.parts;
         let position = parts.replica.position();
         let next = position.borrow().next_event;
-        let telling = self.0.clock.clone().follow(parts.replica.clone(), position, next);
-        parts.life.spawn(telling);
+        let task = self.0.clock.clone().follow(parts.replica.clone(), position, next);
+        parts.life.spawn(task);
         let opened = parts.payments.opened();
         for id in self.0.extensions.on_record(parts)? {
             // Swap channels start later, once both of their ledgers are running.
@@ -275,8 +275,9 @@ impl ChainArbitrator {
     fn new_task(&self, id: &Id, is_swap: bool) -> (ChannelArbitrator, Handle) {
         let signals = self.0.parts.payments.family(id);
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
-        let (telling, events) = watch::channel(Vec::new());
-        let arbitrator = ChannelArbitrator::new(id.clone(), Arc::clone(&self.0), signals, inbox, telling);
+        let (event_sender, events) = watch::channel(Vec::new());
+        let arbitrator =
+            ChannelArbitrator::new(id.clone(), Arc::clone(&self.0), signals, inbox, event_sender);
         (
             arbitrator,
             Handle {
@@ -326,8 +327,8 @@ impl ChainArbitrator {
         let events = self.find(id, |handle| handle.events.clone())?;
         let events = stream::unfold((events, 0), |(mut events, next)| async move {
             let event = {
-                let told = events.wait_for(|told| told.len() > next).await.ok()?;
-                told.get(next).cloned()
+                let emitted = events.wait_for(|emitted| emitted.len() > next).await.ok()?;
+                emitted.get(next).cloned()
             };
             Some((event?, (events, next + 1)))
         });

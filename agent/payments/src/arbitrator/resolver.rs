@@ -96,7 +96,7 @@ impl Resolver {
         }
     }
 
-    async fn go_on(&mut self) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
+    async fn run_to_completion(&mut self) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
         let mut sent: Option<String> = None;
         let mut backoff = BACKOFF;
         loop {
@@ -193,7 +193,7 @@ impl ContractResolver for Resolver {
     }
 
     async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
-        let resolved = ct.run_until_cancelled(self.go_on()).await;
+        let resolved = ct.run_until_cancelled(self.run_to_completion()).await;
         resolved.unwrap_or(Err(ResolverError::Cancelled))
     }
 }

@@ -169,16 +169,16 @@ impl ChainWatcher {
 
     /// Reads all events of the payment channel.
     fn read_events(&self) -> Result<Findings, StoreError> {
-        let mut told = EventSummary::default();
+        let mut summary = EventSummary::default();
         let mut first = 0;
         loop {
             let events = self.state.0.events_about(&self.id, first, MAX_BATCH_SIZE)?;
             let Some((last, _)) = events.last() else {
-                return Ok(told.seen());
+                return Ok(summary.seen());
             };
             first = last + 1;
             for event in events.iter().filter_map(|(_, event)| read(event)) {
-                told.add(event.version, event.kind);
+                summary.add(event.version, event.kind);
             }
         }
     }

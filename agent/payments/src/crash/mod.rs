@@ -94,8 +94,8 @@ impl Line {
                 self.wire.extend(std::iter::repeat_n(message, copies));
             }
             for request in step.decided {
-                let told = &mut self.sides[who].told[request.part() as usize];
-                let before = told.insert((sub.clone(), request.number), request);
+                let reported = &mut self.sides[who].reported[request.part() as usize];
+                let before = reported.insert((sub.clone(), request.number), request);
                 assert_eq!(before, None, "result reported twice");
             }
         }
@@ -107,7 +107,7 @@ impl Line {
     }
 
     /// Returns a random change for a member to request, with its target sub-channel.
-    fn wish(&mut self, who: usize) -> (Option<Id>, Change) {
+    fn random_change(&mut self, who: usize) -> (Option<Id>, Change) {
         let pair = &self.sides[who].pair;
         let state = pair.complete();
         let incoming = state
@@ -165,7 +165,7 @@ impl Line {
     }
 
     async fn want(&mut self, who: usize) {
-        let (sub, change) = self.wish(who);
+        let (sub, change) = self.random_change(who);
         let side = &mut self.sides[who];
         let context = side.context(self.secrets);
         let Ok(number) = side.pair.request(sub.as_ref(), change.clone()) else {
@@ -280,12 +280,12 @@ impl Line {
         }
         assert_eq!(*self.sides[0].pair.complete(), state);
         for side in &self.sides {
-            for (part, told) in side.told.iter().enumerate() {
+            for (part, reported) in side.reported.iter().enumerate() {
                 let is_true = |(place, request): (&Place, &Request)| {
                     stands.get(&(part, place.clone())) == Some(request)
                 };
                 assert!(
-                    told.iter().all(is_true),
+                    reported.iter().all(is_true),
                     "a reported result is not in a signed state"
                 );
             }

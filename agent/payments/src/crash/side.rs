@@ -29,7 +29,7 @@ pub(super) struct Side {
     pub(super) store: Store,
     pub(super) pair: Pair,
     /// The results reported to this member, by party.
-    pub(super) told: [BTreeMap<Place, Request>; 2],
+    pub(super) reported: [BTreeMap<Place, Request>; 2],
     /// The content that this member signed for each version.
     pub(super) signed: BTreeMap<Place, Bytes>,
 }
@@ -86,7 +86,7 @@ impl Side {
             pair: load(&store, part),
             disk,
             store,
-            told: Default::default(),
+            reported: Default::default(),
             signed: BTreeMap::new(),
         }
     }

@@ -91,7 +91,7 @@ impl<M: GuardedMember> Informer<M> {
             sub,
             state: None,
         };
-        let mut told = WantedStates::default();
+        let mut sent = WantedStates::default();
         let ledger = start(guard, first(None)).await?;
         let mut subs: BTreeMap<Id, StatesPub> = BTreeMap::new();
         loop {
@@ -105,16 +105,16 @@ impl<M: GuardedMember> Informer<M> {
                 }
                 _ => result,
             };
-            if let Some(state) = news.ledger.clone().filter(|_| news.ledger != told.ledger) {
+            if let Some(state) = news.ledger.clone().filter(|_| news.ledger != sent.ledger) {
                 note(ledger.publish(Ct::new(), state).await)?;
             }
-            for preimage in news.preimages.difference(&told.preimages) {
+            for preimage in news.preimages.difference(&sent.preimages) {
                 note(ledger.preimage(Ct::new(), *preimage).await)?;
             }
             for (id, shown) in news
                 .subs
                 .iter()
-                .filter(|(id, shown)| told.subs.get(*id) != Some(*shown))
+                .filter(|(id, shown)| sent.subs.get(*id) != Some(*shown))
             {
                 let Some(state) = shown.state.clone() else {
                     continue; // version 0 needs no publishing
@@ -135,7 +135,7 @@ impl<M: GuardedMember> Informer<M> {
                 let _ = guard.stop_watching(Ct::new(), id).await; // it may have been stopped before a reconnect
             }
             self.update(|status| status.known = news.number);
-            told = news;
+            sent = news;
             if self.wanted.changed().await.is_err() {
                 return Ok(());
             }

@@ -152,10 +152,10 @@ impl Guards {
             ..WantedStates::default()
         };
         // After a restore the guards may have newer states than this agent, so nothing is sent to them.
-        let told: &[remote::Watcher] = if record.is_restored { &[] } else { &self.elsewhere };
+        let remote_guards: &[remote::Watcher] = if record.is_restored { &[] } else { &self.elsewhere };
         let wanted = watch::Sender::new(first);
-        let statuses = watch::Sender::new(vec![GuardStatus::default(); told.len()]);
-        for (index, guard) in told.iter().enumerate() {
+        let statuses = watch::Sender::new(vec![GuardStatus::default(); remote_guards.len()]);
+        for (index, guard) in remote_guards.iter().enumerate() {
             let informer = Informer {
                 member: member.clone(),
                 guard: guard.clone(),
@@ -169,7 +169,7 @@ impl Guards {
         }
         GuardedChannel {
             id,
-            elsewhere: told.to_vec(),
+            elsewhere: remote_guards.to_vec(),
             wanted,
             statuses,
             comparison_deadline: Instant::now() + COMPARISON_TIMEOUT,

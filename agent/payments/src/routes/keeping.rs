@@ -253,8 +253,8 @@ impl Payments {
         let Some(preimage) = self.0.preimages.get(hash) else {
             return Ok(());
         };
-        let told = self.handle(id)?.guarded.preimage(preimage).await;
-        told.map_err(|error| PaymentError::NotGuarded(error.to_string()))?;
+        let published = self.handle(id)?.guarded.preimage(preimage).await;
+        published.map_err(|error| PaymentError::NotGuarded(error.to_string()))?;
         if !place.is_open {
             return Ok(());
         }

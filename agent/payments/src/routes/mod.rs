@@ -198,8 +198,8 @@ impl Payments {
     pub(super) async fn keep_preimage(&self, preimage: Preimage) -> Result<(), PaymentError> {
         for (id, place) in self.0.locks.case(&hash(&preimage)).places {
             if place.lock.is_incoming {
-                let told = self.handle(&id)?.guarded.preimage(preimage).await;
-                told.map_err(|error| PaymentError::NotGuarded(error.to_string()))?;
+                let published = self.handle(&id)?.guarded.preimage(preimage).await;
+                published.map_err(|error| PaymentError::NotGuarded(error.to_string()))?;
             }
         }
         Ok(self.learn(preimage).await?)

@@ -139,25 +139,25 @@ impl Channel {
     pub(super) fn advance(
         &mut self,
         key: &AccountKey,
-        heard: Option<&Update>,
+        partner_update: Option<&Update>,
         views: &Views,
         can_sign: bool,
     ) {
         if views.iter().flatten().any(|view| view.dispute().is_some()) {
             self.record.is_closing = true;
         }
-        let Some(heard) = heard else {
+        let Some(partner_update) = partner_update else {
             return;
         };
-        self.take_params(heard.params.as_ref());
+        self.take_params(partner_update.params.as_ref());
         let is_open = can_sign && !self.has_stopped() && View::are_funded(views);
-        self.take_newest(heard.newest.as_ref(), is_open);
+        self.take_newest(partner_update.newest.as_ref(), is_open);
         if !is_open || self.has_stopped() || self.last_signed().r#final {
             return;
         }
         match self.part {
-            Part::Leader => self.lead(key, heard),
-            Part::Follower => self.follow(key, heard),
+            Part::Leader => self.lead(key, partner_update),
+            Part::Follower => self.follow(key, partner_update),
         }
     }
 
@@ -204,28 +204,33 @@ impl Channel {
         }
     }
 
-    fn lead(&mut self, key: &AccountKey, heard: &Update) {
+    fn lead(&mut self, key: &AccountKey, partner_update: &Update) {
         if self.record.pending.is_some() {
             let void = self
-                .partners_state(heard)
+                .partners_state(partner_update)
                 .filter(|(state, _)| *state == self.void());
             if let Some((_, void)) = void {
                 self.complete(self.agreement.countersign(key, STATE, void));
             }
             return;
         }
-        let next = if self.record.is_finishing || heard.is_finishing {
+        let next = if self.record.is_finishing || partner_update.is_finishing {
             Some(self.final_state())
         } else {
-            let agreed = self.record.offer.filter(|offer| heard.offer == Some(*offer));
+            let agreed = self
+                .record
+                .offer
+                .filter(|offer| partner_update.offer == Some(*offer));
             agreed.and_then(|offer| self.after(&offer))
         };
         self.record.pending = next.map(|next| self.agreement.sign_state(key, &next));
     }
 
-    fn follow(&mut self, key: &AccountKey, heard: &Update) {
+    fn follow(&mut self, key: &AccountKey, partner_update: &Update) {
         let is_next = |state: &State| state.version == self.state().version + 1;
-        let proposed = self.partners_state(heard).filter(|(state, _)| is_next(state));
+        let proposed = self
+            .partners_state(partner_update)
+            .filter(|(state, _)| is_next(state));
         let (Some((state, signed)), None) = (proposed, &self.record.pending) else {
             return;
         };
@@ -239,8 +244,8 @@ impl Channel {
     }
 
     /// The state that only the partner has signed.
-    fn partners_state(&self, heard: &Update) -> Option<(State, Signed)> {
-        let signed = heard.pending.as_ref()?;
+    fn partners_state(&self, partner_update: &Update) -> Option<(State, Signed)> {
+        let signed = partner_update.pending.as_ref()?;
         let state = self.agreement.read_state(signed)?;
         let partner = other(self.part);
         let signature = match partner {

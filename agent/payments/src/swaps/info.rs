@@ -108,7 +108,7 @@ impl Entry {
 
     /// Returns the partner's offer if it can be accepted.
     pub(super) fn partners_offer(&self) -> Option<Offer> {
-        let offer = self.heard.as_ref()?.offer;
+        let offer = self.partner_update.as_ref()?.offer;
         offer.filter(|offer| self.stage() == Stage::Open && self.channel.after(offer).is_some())
     }
 }

@@ -145,7 +145,7 @@ struct Shared {
 struct Entry {
     channel: Channel,
     /// The partner's last message.
-    heard: Option<Update>,
+    partner_update: Option<Update>,
     /// The version that each guard has confirmed.
     kept_by: BTreeMap<Account, u64>,
     guard_refusal: Option<String>,
@@ -165,7 +165,7 @@ impl Swaps {
     pub fn start(ledgers: Vec<SwapLedger>) -> Result<Self, SwapError> {
         let first = &ledgers.first().ok_or(SwapError::Members)?.payments.0;
         let (life, key) = (first.life.clone(), first.key.clone());
-        let (inbox, heard) = mpsc::channel(INBOX_MAX);
+        let (inbox, receiver) = mpsc::channel(INBOX_MAX);
         for ledger in &ledgers {
             let member = &ledger.payments.0;
             if member.key.account() != key.account() || !member.swaps.connect(inbox.clone()) {
@@ -187,7 +187,7 @@ impl Swaps {
         }));
         swaps.load()?;
         life.spawn(swaps.clone().watch());
-        life.spawn(swaps.clone().hear(heard));
+        life.spawn(swaps.clone().hear(receiver));
         life.spawn(swaps.clone().negotiate());
         Ok(swaps)
     }
@@ -231,7 +231,7 @@ impl Entry {
     fn new(channel: Channel) -> Self {
         Self {
             channel,
-            heard: None,
+            partner_update: None,
             kept_by: BTreeMap::new(),
             guard_refusal: None,
             is_funded: false,

@@ -173,7 +173,7 @@ impl Swaps {
         if channel.record.pending.is_none() && now_ms() > channel.record.offer_until_ms {
             channel.record.offer = None;
         }
-        channel.advance(&self.0.key, entry.heard.as_ref(), &views, can_sign);
+        channel.advance(&self.0.key, entry.partner_update.as_ref(), &views, can_sign);
         entry.is_funded = View::are_funded(&views);
         entry.is_closed = is_current && View::are_closed(&views) && entry.is_resolved == [true; 2];
     }
@@ -262,7 +262,7 @@ impl Entry {
         let is_partner = from == self.channel.partner();
         let is_guard = ledger.guards_against(self.channel.partner()).contains(&from);
         match kind {
-            Kind::Update(update) if is_partner => self.heard = Some(update),
+            Kind::Update(update) if is_partner => self.partner_update = Some(update),
             Kind::Decline(reason) if is_partner && self.channel.signed_params().is_none() => {
                 self.channel.record.is_closing = true;
                 self.failure = Some(format!("the partner has declined: {reason}"));

@@ -51,11 +51,13 @@ impl ChannelTask {
     /// Stores preimages and waits for an up-to-date replica. Returns false on failure, in which case no lock change may
     /// be signed.
     pub(super) async fn prepare(&self, commands: &[Command]) -> bool {
-        let heard = commands.iter().filter_map(|command| match command {
+        let incoming_requests = commands.iter().filter_map(|command| match command {
             Command::PeerMessage(message) => Some(requests(&message.kind)),
             _ => None,
         });
-        let shown = heard.flatten().filter_map(|request| self.shown(request));
+        let shown = incoming_requests
+            .flatten()
+            .filter_map(|request| self.shown(request));
         let keeping = join_all(shown.map(|preimage| self.payments.keep_preimage(preimage)));
         // The guards of the incoming payment channels may be offline for a long time.
         let Some(kept) = self.handle.closing.run_until_cancelled(keeping).await else {

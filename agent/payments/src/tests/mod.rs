@@ -29,8 +29,8 @@ use ::state::wire::settlement::{Part, Sub};
 const TAG: ChannelTag = ChannelTag([1; 32]);
 
 fn member(life: &TaskGroup, number: u8) -> (Links, mpsc::Receiver<PeerEvent>) {
-    let (_config, in_force) = watch::channel(Chain::bare(Rules::default()).config);
-    Links::new(life.clone(), key(number), TAG, None, in_force)
+    let (_config, current_config) = watch::channel(Chain::bare(Rules::default()).config);
+    Links::new(life.clone(), key(number), TAG, None, current_config)
 }
 
 async fn listener() -> (TcpListener, String) {
@@ -62,7 +62,7 @@ async fn members_dialling_each_other_keep_one_connection() {
     let nobody: ServeGuarded =
         Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
     let life = TaskGroup::default();
-    let (alice, mut heard) = member(&life, 1);
+    let (alice, mut peer_events) = member(&life, 1);
     let (bob, _heard_by_bob) = member(&life, 2);
     let (alices, to_alice) = listener().await;
     let (bobs, to_bob) = listener().await;
@@ -70,7 +70,7 @@ async fn members_dialling_each_other_keep_one_connection() {
     bob.listen(bobs, &nobody).unwrap();
     let _partners = (alice.keep(&to_bob).unwrap(), bob.keep(&to_alice).unwrap());
     let mut connections = 0;
-    while let Ok(Some(_)) = timeout(Duration::from_secs(1), heard.recv()).await {
+    while let Ok(Some(_)) = timeout(Duration::from_secs(1), peer_events.recv()).await {
         connections += 1;
         assert!(
             connections < 50,
@@ -89,12 +89,12 @@ async fn second_agent_is_refused_while_first_responds() {
         Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
     let (listener, address) = listener().await;
     let life = TaskGroup::default();
-    let (bob, mut heard) = member(&life, 2);
+    let (bob, mut peer_events) = member(&life, 2);
     bob.listen(listener, &nobody).unwrap();
     let lives = [TaskGroup::default(), TaskGroup::default()];
     let [(first, mut of_first), (second, mut of_second)] = lives.each_ref().map(|life| member(life, 1));
     let _first = first.keep(&address).unwrap();
-    assert!(matches!(heard.recv().await, Some(PeerEvent::Connected(_))));
+    assert!(matches!(peer_events.recv().await, Some(PeerEvent::Connected(_))));
     assert!(matches!(of_first.recv().await, Some(PeerEvent::Connected(_))));
     let _second = second.keep(&address).unwrap();
     life.spawn(async move { while of_second.recv().await.is_some() {} });
@@ -111,7 +111,7 @@ async fn second_agent_is_refused_while_first_responds() {
 
     lives[0].end().await;
     let connected = async {
-        while !matches!(heard.recv().await, Some(PeerEvent::Connected(_))) {}
+        while !matches!(peer_events.recv().await, Some(PeerEvent::Connected(_))) {}
         bob.say(key(1).account(), vec![PairMessage::default()]);
         while second.instances().refused_by(account).is_some() {
             sleep(Duration::from_millis(1)).await;

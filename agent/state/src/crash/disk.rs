@@ -30,7 +30,7 @@ struct State {
     steps: u64,
     /// The power is cut during the step that follows this many steps.
     cut_after: Option<u64>,
-    trouble: Option<Trouble>,
+    fault: Option<Trouble>,
 }
 
 /// A failure mode that lasts until it is cleared.
@@ -74,7 +74,7 @@ impl State {
     }
 
     fn change(&mut self, change: Change) -> Result<(), BackendError> {
-        if self.trouble == Some(Trouble::Full) {
+        if self.fault == Some(Trouble::Full) {
             return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
         let was_off = self.is_off();
@@ -89,7 +89,7 @@ impl State {
     }
 
     fn sync(&mut self) -> Result<(), BackendError> {
-        if self.trouble == Some(Trouble::FailsAtSync) {
+        if self.fault == Some(Trouble::FailsAtSync) {
             self.changes.clear();
             self.content.clone_from(&self.synced);
             return Err(io::Error::other("a sync has failed").into());
@@ -115,8 +115,8 @@ impl Disk {
     }
 
     /// Sets the failure mode, or clears it with `None`.
-    pub fn fail(&self, trouble: Option<Trouble>) {
-        self.0.lock().trouble = trouble;
+    pub fn fail(&self, fault: Option<Trouble>) {
+        self.0.lock().fault = fault;
     }
 
     /// Whether the power is off.

@@ -384,8 +384,8 @@ mod tests {
         let (none, fault) = (Writes::new(), RefCell::default());
         let state = StateTx::new(&source, &none, &fault, "test");
         assert_eq!(state.read::<u64>(b"a1"), None);
-        let told = fault.take().unwrap().to_string();
-        assert!(told.contains(r"test\x00a1 is damaged"), "{told}");
+        let error_text = fault.take().unwrap().to_string();
+        assert!(error_text.contains(r"test\x00a1 is damaged"), "{error_text}");
         assert!(state.list::<u64>(b"a", 9).is_empty());
         assert!(fault.take().is_some());
     }
@@ -404,12 +404,12 @@ mod tests {
             state.write(b"a", &3u64);
             state.remove(b"b");
             state.tell("Event", &3u64);
-            Err::<(), _>("as it was told")
+            Err::<(), _>("injected failure")
         });
-        assert_eq!(failed, Some(Err("as it was told")));
+        assert_eq!(failed, Some(Err("injected failure")));
         let panicked = state.attempt("test", |state| -> Result<(), ()> {
             state.write(b"a", &4u64);
-            panic!("as it was told")
+            panic!("injected failure")
         });
         assert_eq!(panicked, None);
         assert_eq!(state.read::<u64>(b"a"), Some(1));

@@ -26,13 +26,13 @@ impl Module for Fragile {
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
         state.write(&message.data, &block.number);
         state.set_due(block.beat + 2, &message.data);
-        assert!(message.data != "bad message", "as it was told");
+        assert!(message.data != "bad message", "injected failure");
         Code::Ok
     }
 
     fn due(&self, state: &mut StateTx<'_>, key: &[u8], block: &BlockCtx<'_>) {
         state.write(key, &(1000 + block.beat));
-        assert!(key != b"bad deadline", "as it was told");
+        assert!(key != b"bad deadline", "injected failure");
     }
 }
 
@@ -64,8 +64,8 @@ fn module_panic_affects_only_its_message_or_deadline() {
     chain.wait_until(2);
     let found = ["first", "bad message", "bad deadline", "last"].map(|text| noted(&chain, text));
     assert_eq!(found, [Some(1002), None, Some(3), Some(1002)]);
-    let told = chain.events.iter().filter(|event| event.kind == "HookFailed");
-    let modules: Vec<_> = told.map(|event| event.module.as_str()).collect();
+    let emitted = chain.events.iter().filter(|event| event.kind == "HookFailed");
+    let modules: Vec<_> = emitted.map(|event| event.module.as_str()).collect();
     assert_eq!(modules, [FRAGILE; 2]);
 }
 

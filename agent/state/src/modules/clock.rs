@@ -44,8 +44,8 @@ impl Module for Clock {
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code {
         let read: Option<ClockMessage> = block.rules.read(&message.data);
         match read.and_then(|read| read.kind) {
-            Some(Kind::Tick(said)) => tick(state, &said, message, block),
-            Some(Kind::Wake(said)) => wake(state, said, message, block),
+            Some(Kind::Tick(request)) => tick(state, &request, message, block),
+            Some(Kind::Wake(request)) => wake(state, request, message, block),
             None => Code::Bad,
         }
     }

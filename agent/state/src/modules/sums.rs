@@ -155,11 +155,11 @@ mod tests {
         damage(&mut chain, asset::NAME, &account(count - 1), &3u64);
         let wrong = check(&chain.state).unwrap();
         assert_eq!(wrong.len(), 1, "{wrong:?}");
-        let told = format!(
+        let error_text = format!(
             "accounts and modules have {} {EURO}, and should have {count}",
             count + 2
         );
-        assert_eq!(wrong[0].to_string(), told);
+        assert_eq!(wrong[0].to_string(), error_text);
     }
 
     #[test]

@@ -272,8 +272,8 @@ mod tests {
             (Rules::default(), true),
         ] {
             let missing = Fold::new(channel, rules).missing(&setup);
-            let told = missing.map(|missing| missing.to_string()).unwrap_or_default();
-            assert_eq!(told.contains("`settlement/chess`"), lacks, "{told}");
+            let error_text = missing.map(|missing| missing.to_string()).unwrap_or_default();
+            assert_eq!(error_text.contains("`settlement/chess`"), lacks, "{error_text}");
         }
     }
 }

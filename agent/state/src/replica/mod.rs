@@ -286,7 +286,7 @@ impl Follower {
             };
             warn(&self.client, &trouble);
             // Some blocks may have been applied before the error.
-            self.tell(Some(trouble));
+            self.publish_position(Some(trouble));
             sleep(PAUSE).await;
             if self.is_stuck {
                 self.source.failed();
@@ -342,7 +342,7 @@ impl Follower {
             if let Err(error) = taken {
                 return Ok(error.to_string());
             }
-            self.tell(None);
+            self.publish_position(None);
         }
     }
 
@@ -355,7 +355,7 @@ impl Follower {
     }
 
     /// Publishes the current position.
-    fn tell(&self, trouble: Option<String>) {
+    fn publish_position(&self, trouble: Option<String>) {
         let is_busy = self.busy.is_some_and(|since| since.elapsed() > BUSY_THRESHOLD);
         let is_behind = is_busy || self.is_stuck;
         let now = Position {

@@ -95,8 +95,11 @@ async fn corrupt_record_stops_the_agent() {
         &store,
         watch::channel(keeper(&store, Rules::default()).position()).1,
     );
-    let told = replica.events(0, 9).unwrap_err().to_string();
-    assert!(told.contains("state rebuild recreates state.redb"), "{told}");
+    let error_text = replica.events(0, 9).unwrap_err().to_string();
+    assert!(
+        error_text.contains("state rebuild recreates state.redb"),
+        "{error_text}"
+    );
     assert!(!replica.events(1, 9).unwrap().is_empty());
     damage(keeper::TIP.to_vec()).await.unwrap();
     let own = signer("bank").creator().clone();
@@ -285,10 +288,10 @@ async fn missing_module_is_reported_and_stops_the_agent() {
     let store = open(&Disk::default());
     let rules = Rules::none().with(Setups).with(Clock).with(Assets);
     let stopped = keeper(&store, rules).take(blocks.clone()).await.unwrap_err();
-    let told = stopped.to_string();
+    let error_text = stopped.to_string();
     assert!(
-        told.contains("from block 2 on") && told.contains("`settlement`"),
-        "{told}"
+        error_text.contains("from block 2 on") && error_text.contains("`settlement`"),
+        "{error_text}"
     );
     assert_eq!(tip(&store).height, 2);
     fold_on(&store, &blocks, 5)

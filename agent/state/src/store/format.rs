@@ -77,11 +77,11 @@ mod tests {
     async fn file_with_a_newer_format_is_refused() {
         let store = store();
         set(&store, NEWEST + 1).await.unwrap();
-        let told = check(&store).unwrap_err().to_string();
-        assert!(told.contains("own.redb: it has format 4"), "{told}");
+        let error_text = check(&store).unwrap_err().to_string();
+        assert!(error_text.contains("own.redb: it has format 4"), "{error_text}");
         assert!(
-            told.contains("run the version of the program that wrote it"),
-            "{told}"
+            error_text.contains("run the version of the program that wrote it"),
+            "{error_text}"
         );
     }
 

@@ -18,16 +18,16 @@ async fn begin(newest: &LedgerState, world: &World) -> Agent {
 
 #[tokio::test]
 async fn final_state_is_paid_with_or_without_notification() {
-    for is_told in [true, false] {
+    for is_notified in [true, false] {
         let world = World::new().await;
         let agent = begin(&newest(&world.pair), &world).await;
         let mut last = world.pair.state(5, 12, 8);
         last.r#final = true;
         let events = agent.events(&world.pair);
         agent.books.publish(&world.pair, &last);
-        if is_told {
-            let told = agent.arbitrator.notify_cooperative_close(world.pair.id());
-            told.await.unwrap();
+        if is_notified {
+            let notified = agent.arbitrator.notify_cooperative_close(world.pair.id());
+            notified.await.unwrap();
         }
         let events = all(events).await;
         // Bob's event does not include Alice's 12.

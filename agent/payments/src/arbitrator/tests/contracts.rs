@@ -52,7 +52,7 @@ impl Case {
     }
 
     /// Performs due actions until none remain.
-    fn go_on(&mut self, chain: &mut Chain) {
+    fn advance(&mut self, chain: &mut Chain) {
         loop {
             let height = chain.height;
             for contract in std::mem::take(&mut self.contracts) {
@@ -88,7 +88,7 @@ impl Case {
     fn run(&mut self, chain: &mut Chain, until: u64) -> Option<u64> {
         for beat in chain.beat()..=until {
             chain.wait_until(beat);
-            self.go_on(chain);
+            self.advance(chain);
             if self.contracts.is_empty() {
                 return Some(beat);
             }
@@ -120,7 +120,7 @@ fn known_preimage_is_revealed_once_state_is_final() {
     let (mut chain, pair) = closed();
     let mut bob = Case::new(&chain, &pair, Part::Follower, &[]);
     bob.preimages.push([7; 32]);
-    bob.go_on(&mut chain);
+    bob.advance(&mut chain);
     let expected = [ContractKind::CommitSweep, ContractKind::IncomingSuccess];
     assert_eq!(bob.kinds(), expected);
     let revealed = chain.read(|state| revealed_at(state, &hash(&[7; 32])));
@@ -142,7 +142,7 @@ fn lock_expiring_within_window_is_revealed_before_expiry() {
     assert_eq!(closed, Code::Ok);
     let mut bob = Case::new(&chain, &pair, Part::Follower, &[]);
     bob.preimages.push([7; 32]);
-    bob.go_on(&mut chain);
+    bob.advance(&mut chain);
     let revealed = chain.read(|state| revealed_at(state, &hash(&[7; 32])));
     assert_eq!(revealed, Some(10));
     assert_eq!(bob.run(&mut chain, 40), Some(10 + W + 1));
@@ -187,10 +187,10 @@ fn reveal_at_expiry_is_reported_as_loss() {
     let (mut chain, pair) = closed();
     let mut bob = Case::new(&chain, &pair, Part::Follower, &[]);
     bob.preimages.push([7; 32]);
-    bob.go_on(&mut chain); // Bob can claim the lock, but his agent now goes offline
+    bob.advance(&mut chain); // Bob can claim the lock, but his agent now goes offline
     chain.wait_until(40);
     assert_eq!(reveal(&mut chain, [7; 32]), Code::Ok);
-    bob.go_on(&mut chain);
+    bob.advance(&mut chain);
     assert_eq!(bob.lost.len(), 1, "{:?}", bob.lost);
 }
 
@@ -267,7 +267,7 @@ fn one_reveal_settles_three_payment_channels() {
     cases[5].preimages.push([7; 32]);
     for _ in 0..2 {
         for case in &mut cases {
-            case.go_on(&mut chain);
+            case.advance(&mut chain);
         }
     }
     assert!(cases.iter().all(|case| case.contracts.is_empty()));

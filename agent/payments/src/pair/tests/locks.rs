@@ -82,9 +82,9 @@ fn verdict(line: &mut Line, who: usize, change: Change, known: [PairContext; 2])
     let number = line.want(who, change, 1).expect("the request should be accepted");
     line.settle();
     let part = [Part::Leader, Part::Follower][who];
-    let told = [0, 1].map(|side| line.told[side][&(None, part.into(), number)].verdict());
-    assert_eq!(told[0], told[1]);
-    told[0]
+    let reported = [0, 1].map(|side| line.reported[side][&(None, part.into(), number)].verdict());
+    assert_eq!(reported[0], reported[1]);
+    reported[0]
 }
 
 /// The payer locks 4 until beat 60.

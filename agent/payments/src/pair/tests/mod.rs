@@ -68,7 +68,7 @@ fn request(part: Part, number: u64, change: Change) -> Request {
 }
 
 /// Requests by sub-channel, part and number.
-type Told = BTreeMap<(Option<Id>, i32, u64), Request>;
+type Reported = BTreeMap<(Option<Id>, i32, u64), Request>;
 
 /// Both members and the messages in flight between them.
 struct Line {
@@ -76,7 +76,7 @@ struct Line {
     members: [Pair; 2],
     /// Messages in flight: recipient, sub-channel and content.
     wire: Vec<(usize, Option<Id>, Kind)>,
-    told: [Told; 2],
+    reported: [Reported; 2],
     /// Body of each version that the leader has signed.
     signed: BTreeMap<(Option<Id>, u64), Bytes>,
     /// The follower refuses the next proposal.
@@ -97,7 +97,7 @@ impl Line {
         Self {
             members: [pair(Part::Leader), pair(Part::Follower)],
             wire: Vec::new(),
-            told: Default::default(),
+            reported: Default::default(),
             signed: BTreeMap::new(),
             refuses: false,
             outside: Default::default(),
@@ -123,7 +123,7 @@ impl Line {
             }
             for request in step.decided {
                 let place = (sub.clone(), request.part, request.number);
-                let old = self.told[who].insert(place, request);
+                let old = self.reported[who].insert(place, request);
                 assert_eq!(old, None, "result reported twice");
             }
         }
@@ -243,9 +243,9 @@ proptest! {
             }
         }
         line.settle();
-        prop_assert_eq!(&line.told[0], &line.told[1]);
+        prop_assert_eq!(&line.reported[0], &line.reported[1]);
         let mut balances = [50u64; 2];
-        for request in line.told[0].values().filter(|request| !request.is_refused()) {
+        for request in line.reported[0].values().filter(|request| !request.is_refused()) {
             if let Some(Change::Pay(pay)) = &request.change {
                 let from = request.part() as usize;
                 // The order differs from the order of application, so only the sums are comparable.
@@ -254,7 +254,7 @@ proptest! {
             }
         }
         prop_assert_eq!(balances, line.balances());
-        let in_ledger = line.told[0].keys().filter(|(sub, ..)| sub.is_none());
+        let in_ledger = line.reported[0].keys().filter(|(sub, ..)| sub.is_none());
         prop_assert_eq!(in_ledger.count(), wanted);
     }
 }
@@ -331,8 +331,8 @@ fn refused_request_is_skipped_and_others_proceed() {
     line.members[1].ledger.record.refused = 1;
     line.take(0, steps, 1);
     line.settle();
-    let told: Vec<_> = line.told[1].values().map(Request::verdict).collect();
-    assert_eq!(told, [Verdict::Late, Verdict::Good]);
+    let reported: Vec<_> = line.reported[1].values().map(Request::verdict).collect();
+    assert_eq!(reported, [Verdict::Late, Verdict::Good]);
     assert_eq!(line.balances(), [44, 56]);
 }
 
@@ -349,7 +349,7 @@ fn follower_requests_can_exceed_leader_queue() {
     while !line.wire.is_empty() {
         line.deliver(0, 1);
     }
-    assert_eq!(line.told[1].len(), COUNT);
+    assert_eq!(line.reported[1].len(), COUNT);
 }
 
 /// This happens while the opening is not yet in a block.
@@ -361,7 +361,7 @@ fn queued_follower_request_is_sent_when_possible() {
     while !line.wire.is_empty() {
         line.deliver(0, 1);
     }
-    assert_eq!(line.told[1].len(), 2);
+    assert_eq!(line.reported[1].len(), 2);
 }
 
 #[test]
@@ -370,8 +370,8 @@ fn overdraft_is_refused_and_next_payment_succeeds() {
     line.want(1, pay(51), 1);
     line.want(1, pay(50), 1);
     line.settle();
-    let told: Vec<_> = line.told[1].values().map(Request::verdict).collect();
-    assert_eq!(told, [Verdict::Poor, Verdict::Good]);
+    let reported: Vec<_> = line.reported[1].values().map(Request::verdict).collect();
+    assert_eq!(reported, [Verdict::Poor, Verdict::Good]);
     assert_eq!(
         line.members[1].request(None, pay(0)),
         Err(RequestError::Malformed)

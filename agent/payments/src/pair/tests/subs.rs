@@ -63,9 +63,9 @@ fn sub_channel_settles_only_without_half_signed_state() {
     line.want_in(0, Some(&id), pay(1), 1);
     line.settle();
     assert_eq!(line.members[0].complete().balances, Some(each(46, 54)));
-    let is_told =
-        |told: &BTreeMap<(Option<Id>, i32, u64), Request>| told.keys().any(|(sub, ..)| sub.is_some());
-    assert!(line.told.iter().all(is_told));
+    let is_reported =
+        |reported: &BTreeMap<(Option<Id>, i32, u64), Request>| reported.keys().any(|(sub, ..)| sub.is_some());
+    assert!(line.reported.iter().all(is_reported));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn channel_with_sub_channel_cannot_finish() {
     let (mut line, ..) = with_sub();
     line.want(0, Change::Finish(Finish {}), 1);
     line.settle();
-    let verdicts: Vec<_> = line.told[1].values().map(Request::verdict).collect();
+    let verdicts: Vec<_> = line.reported[1].values().map(Request::verdict).collect();
     assert_eq!(verdicts, [Verdict::Locked, Verdict::Good]);
     assert!(!line.members[0].complete().r#final);
     assert!(

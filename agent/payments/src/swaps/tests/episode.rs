@@ -181,8 +181,8 @@ impl Episode {
         if self.has(Fault::SignsBeforeTheGuardHasIt) {
             self.guard = self.member.watched();
         }
-        let heard = self.adversary.say(&self.member, &mut self.random);
-        self.member.advance(&key, Some(&heard), &seen, true);
+        let partner_update = self.adversary.say(&self.member, &mut self.random);
+        self.member.advance(&key, Some(&partner_update), &seen, true);
         if !self.has(Fault::SignsBeforeTheGuardHasIt) {
             self.guard = self.member.watched();
         }

@@ -111,8 +111,8 @@ impl Bob {
         let tag = *replica.channel();
         let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
         let guard = local::Watcher::open(own.clone(), tag, "bank", events, registerer).unwrap();
-        let (_config, in_force) = watch::channel(Chain::bare(Rules::default()).config);
-        let (links, _) = Links::new(life.clone(), bob(), tag, None, in_force);
+        let (_config, current_config) = watch::channel(Chain::bare(Rules::default()).config);
+        let (links, _) = Links::new(life.clone(), bob(), tag, None, current_config);
         let (heard, inbox) = mpsc::channel(8);
         let payments = Payments::start(Parts {
             life: life.clone(),
@@ -160,8 +160,8 @@ impl Bob {
     }
 
     async fn hear(&self, from: &AccountKey, message: PairMessage) {
-        let said = PeerEvent::Said(from.account(), vec![message]);
-        self.heard.send(said).await.unwrap();
+        let sent = PeerEvent::Said(from.account(), vec![message]);
+        self.heard.send(sent).await.unwrap();
     }
 
     /// Makes the state unreadable.

@@ -169,7 +169,7 @@ async fn recall_is_answered_while_guard_is_offline() {
     let (_orderer, address) = orderer(&chain).await;
     let guards = vec![closing::away()];
     let bob = Bob::start_with(address, chain.sealed(), &[(&pair, follower(&pair))], guards).await;
-    let mut said = bob.payments.0.links.stand_in(alice().account());
+    let mut sent = bob.payments.0.links.stand_in(alice().account());
     bob.hear(&alice(), payment(&pair, 5)).await;
     let recall = PairMessage {
         id: pair.id(),
@@ -177,7 +177,7 @@ async fn recall_is_answered_while_guard_is_offline() {
         ..PairMessage::default()
     };
     bob.hear(&alice(), recall).await;
-    let answer = timeout(TIMEOUT, said.recv()).await.expect("Bob should respond");
+    let answer = timeout(TIMEOUT, sent.recv()).await.expect("Bob should respond");
     let answer = answer.expect("the connection should stay open");
     assert!(
         matches!(answer[0].kind, Some(pair_message::Kind::Newest(_))),

@@ -37,7 +37,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 pub(super) struct GuardClient {
     calls: mpsc::Sender<Call>,
     room: Arc<Semaphore>,
-    trouble: LastError,
+    last_error: LastError,
 }
 
 /// The reason why the guard is unreachable or refused the last request.
@@ -72,22 +72,22 @@ impl GuardClient {
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
         let (calls, queue) = mpsc::channel(OPEN_MAX);
-        let trouble = LastError::default();
+        let last_error = LastError::default();
         supervisor::Task::scoped("guard connection").spawn(drive(
             name.to_owned(),
             connect,
             queue,
-            Arc::clone(&trouble),
+            Arc::clone(&last_error),
         ));
         Self {
-            trouble,
+            last_error,
             calls,
             room: Arc::new(Semaphore::new(OPEN_MAX)),
         }
     }
 
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.trouble.lock().clone()
+    pub(super) fn last_error(&self) -> Option<String> {
+        self.last_error.lock().clone()
     }
 
     /// Sends a request and waits for the response. Returns `None` if the caller cancels.
@@ -128,7 +128,7 @@ fn refused(text: &str) -> Answer {
 }
 
 /// Maintains a connection while there are requests.
-async fn drive<C, F, S>(name: String, connect: C, mut calls: mpsc::Receiver<Call>, trouble: LastError)
+async fn drive<C, F, S>(name: String, connect: C, mut calls: mpsc::Receiver<Call>, last_error: LastError)
 where
     C: Fn() -> F,
     F: Future<Output = io::Result<S>>,
@@ -144,7 +144,7 @@ where
             }
         }
         let ended = match timeout(CONNECT_TIMEOUT, connect()).await {
-            Ok(Ok(stream)) => talk(stream, &mut calls, &mut open, (&mut backoff, &trouble)).await,
+            Ok(Ok(stream)) => talk(stream, &mut calls, &mut open, (&mut backoff, &last_error)).await,
             Ok(Err(error)) => Err(error),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
@@ -155,7 +155,7 @@ where
             tracing::warn!("cannot reach guard {name}, retrying: {error}");
         }
         if !open.is_empty() {
-            *trouble.lock() = Some(format!("the guard cannot be reached: {error}"));
+            *last_error.lock() = Some(format!("the guard cannot be reached: {error}"));
         }
         backoff.wait().await;
         open.retain(|call: &Call| !call.answer.is_closed());
@@ -200,7 +200,7 @@ async fn speak(
 async fn listen(
     mut from: impl Stream<Item = io::Result<BytesMut>> + Unpin,
     waiting: &Mutex<VecDeque<Call>>,
-    (backoff, trouble): (&mut Backoff, &LastError),
+    (backoff, last_error): (&mut Backoff, &LastError),
 ) -> io::Result<()> {
     loop {
         let frame = match timeout(ANSWER_TIMEOUT, from.next()).await {
@@ -219,7 +219,7 @@ async fn listen(
             .filter(|refusal| refusal.problem() == Problem::Failed);
         // A guard that refuses to confirm still responds to reads, so only a confirmation clears that error.
         if refusal.is_some() || has_reconnected || answer == Answer::default() {
-            *trouble.lock() = refusal.map(|refusal| refusal.text.clone());
+            *last_error.lock() = refusal.map(|refusal| refusal.text.clone());
         }
         let _ = call.answer.send((answer, call.tries > 1)); // the caller may have cancelled
     }

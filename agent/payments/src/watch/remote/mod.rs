@@ -97,7 +97,7 @@ impl Watcher {
 
     /// Returns the reason why the last request to the guard failed, if it did.
     pub fn trouble(&self) -> Option<String> {
-        self.0.line.trouble()
+        self.0.line.last_error()
     }
 
     /// The guard's record of the payment channel `id`, or of the parent of the sub-channel `id`.

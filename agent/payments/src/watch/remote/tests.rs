@@ -242,13 +242,13 @@ async fn organisation_at_limit_can_restart_existing_channels() {
 async fn refused_client_receives_the_reason() {
     let states = States::new();
     let (client, _, _) = client(connect_to(|far| {
-        refuse(far, "the certificate is of no organisation")
+        refuse(far, "the certificate belongs to no organisation")
     }));
     assert_eq!(client.trouble(), None);
     let started = client
         .start_watching_ledger_channel(Ct::new(), states.first(None))
         .await;
-    let reason = "the certificate is of no organisation".to_owned();
+    let reason = "the certificate belongs to no organisation".to_owned();
     assert_eq!(started.err(), Some(WatchError::Failed(reason.clone())));
     assert_eq!(client.trouble(), Some(reason));
 }
@@ -395,18 +395,22 @@ async fn events_come_from_local_replica_and_resume() {
     let (first_client, events, store) = client(connect(&guard));
     let first = states.first(None);
     let started = first_client.start_watching_ledger_channel(Ct::new(), first).await;
-    let (_publish, mut told) = started.unwrap();
+    let (_publish, mut subscription) = started.unwrap();
     for version in [1, 2, 3] {
         events.push(&states.id(), &states.id(), version, registered());
     }
     for version in [1, 2] {
-        let event = timeout(TIMEOUT, told.event_stream().next()).await.unwrap();
+        let event = timeout(TIMEOUT, subscription.event_stream().next())
+            .await
+            .unwrap();
         assert_eq!(event.unwrap().version, version);
     }
     let again = Watcher::new("guard", store, events, connect(&guard));
-    let (_publish, mut told) = again.resume(Ct::new(), states.id()).await.unwrap();
+    let (_publish, mut subscription) = again.resume(Ct::new(), states.id()).await.unwrap();
     for version in [2, 3] {
-        let event = timeout(TIMEOUT, told.event_stream().next()).await.unwrap();
+        let event = timeout(TIMEOUT, subscription.event_stream().next())
+            .await
+            .unwrap();
         assert_eq!(
             event.unwrap().version,
             version,

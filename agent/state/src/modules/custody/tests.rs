@@ -199,8 +199,8 @@ fn rejection_names_module_asset_amount_and_next_step() {
     assert_eq!(staked(&mut chain, 30), Code::Ok);
     let next = without(&chain, relay::NAME);
     let found = chain.read(|state| left_behind(state, &setup::current(state), &next));
-    let told = found.expect("the stake would be stranded").to_string();
+    let error_text = found.expect("the stake would be stranded").to_string();
     for part in ["`relay`", "30 eur", "next: ", "ordain-agent relay unstake"] {
-        assert!(told.contains(part), "{told}");
+        assert!(error_text.contains(part), "{error_text}");
     }
 }

@@ -5,8 +5,8 @@ use smst::Root;
 
 use super::settling::{settle, settle_due};
 use super::{
-    CHALLENGE, CLAIM, ClaimedTree, NAME, PROOF, decode_signed, decode_signed_extended, leaf, sample,
-    sampling, session, stakes, tell, terms,
+    CHALLENGE, CLAIM, ClaimedTree, NAME, PROOF, decode_signed, decode_signed_extended, emit_event, leaf,
+    sample, sampling, session, stakes, terms,
 };
 use crate::account::{self, Account, ChannelTag, Purpose};
 use crate::fold::{BlockCtx, Code, StateTx, key};
@@ -98,7 +98,7 @@ pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
         bond: if block.rules == RulesVersion::V1 { 0 } else { bond },
     };
     state.write(&claim_key(&header.id, supplier), &claimed);
-    tell(state, &header.id, Some(supplier), Kind::Claimed(claimed));
+    emit_event(state, &header.id, Some(supplier), Kind::Claimed(claimed));
     check_signature(signed, CLAIM, block)
 }
 
@@ -131,7 +131,7 @@ pub(super) fn challenge(state: &mut StateTx<'_>, signed: &Signed, block: &BlockC
     };
     claimed.challenges.push(challenged.clone());
     state.write(&claim_key(&header.id, supplier), &claimed);
-    tell(state, &header.id, Some(supplier), Kind::Challenged(challenged));
+    emit_event(state, &header.id, Some(supplier), Kind::Challenged(challenged));
     check_signature(signed, CHALLENGE, block)
 }
 
@@ -172,7 +172,7 @@ pub(super) fn prove(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
     challenged.is_answered = true;
     let answered = Kind::Answered(challenged.clone());
     state.write(&claim_key(&header.id, supplier), &claimed);
-    tell(state, &header.id, Some(supplier), answered);
+    emit_event(state, &header.id, Some(supplier), answered);
     settle_due(state, &header, block)
 }
 

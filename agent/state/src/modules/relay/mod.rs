@@ -228,7 +228,7 @@ fn decode_signed_extended<Old: prost::Message + Default, New: prost::Message + D
 }
 
 /// Emits an event about a session or a supplier's share in it.
-fn tell(state: &mut StateTx<'_>, session: &Bytes, supplier: Option<Account>, kind: relay_event::Kind) {
+fn emit_event(state: &mut StateTx<'_>, session: &Bytes, supplier: Option<Account>, kind: relay_event::Kind) {
     let event = RelayEvent {
         session: session.clone(),
         supplier: supplier.map_or_else(Bytes::new, Account::to_bytes),

@@ -11,7 +11,8 @@ use super::sampling::uncommitted_key;
 use super::services::is_offered;
 use super::terms::terms_key;
 use super::{
-    NAME, OPEN_SESSION, decode_signed_extended, difficulty, outcome, service, staked, stakes, tell, terms,
+    NAME, OPEN_SESSION, decode_signed_extended, difficulty, emit_event, outcome, service, staked, stakes,
+    terms,
 };
 use crate::account::Account;
 use crate::fold::{BlockCtx, Code, StateTx, key};
@@ -59,7 +60,7 @@ pub(super) fn open(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>)
     if block.rules >= RulesVersion::V3 {
         keep_terms(state, &header, difficulty_max);
     }
-    tell(state, &header.id, None, Kind::Opened(header.clone()));
+    emit_event(state, &header.id, None, Kind::Opened(header.clone()));
     asset::check_order(order, OPEN_SESSION, block)
 }
 

@@ -2,7 +2,7 @@
 
 use super::claims::reserved;
 use super::sampling::{sample_key, uncommitted_key};
-use super::{NAME, claimed, sessions, stakes, tell, terms};
+use super::{NAME, claimed, emit_event, sessions, stakes, terms};
 use crate::account::Account;
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::asset;
@@ -81,7 +81,7 @@ pub(super) fn settle(
         paid,
     };
     state.write(&settled_key(&header.id, supplier), &settled);
-    tell(state, &header.id, Some(supplier), Kind::Settled(settled));
+    emit_event(state, &header.id, Some(supplier), Kind::Settled(settled));
     sessions::end_if_settled(state, header, block);
     Ok(())
 }

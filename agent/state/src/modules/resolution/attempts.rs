@@ -115,7 +115,7 @@ pub(super) fn open(
     for beat in due_beats(&next) {
         state.set_due(beat, id);
     }
-    tell(state, id, &resolution, Outcome::Opened, "");
+    emit_event(state, id, &resolution, Outcome::Opened, "");
     Ok(next)
 }
 
@@ -159,7 +159,7 @@ pub(super) fn finish(state: &mut StateTx<'_>, id: &[u8], block: &BlockCtx<'_>) {
     votes::forget(state, id);
     state.remove(&key(&[b"try/", id]));
     state.write(&key(&[b"done/", id]), &block.number);
-    tell(state, id, &resolution, Outcome::Done, "");
+    emit_event(state, id, &resolution, Outcome::Done, "");
 }
 
 /// Records that a resolution passed but could not be executed.
@@ -170,13 +170,13 @@ pub(super) fn fail(state: &mut StateTx<'_>, id: &[u8], reason: &str, block: &Blo
     attempt.next_from = block.beat + pause;
     reason.clone_into(&mut attempt.failure);
     pause_after(state, id, &attempt);
-    tell(state, id, &resolution, Outcome::Failed, reason);
+    emit_event(state, id, &resolution, Outcome::Failed, reason);
 }
 
 fn expire(state: &mut StateTx<'_>, id: &[u8], mut attempt: Attempt) {
     let resolution = close(state, id, &mut attempt);
     pause_after(state, id, &attempt);
-    tell(state, id, &resolution, Outcome::Expired, "");
+    emit_event(state, id, &resolution, Outcome::Expired, "");
 }
 
 /// Keeps the clock running until the next attempt may open, since a voter may be waiting for it.
@@ -193,7 +193,7 @@ pub(super) fn due(state: &mut StateTx<'_>, id: &[u8], block: &BlockCtx<'_>) {
     }
 }
 
-fn tell(state: &mut StateTx<'_>, id: &[u8], resolution: &Resolution, outcome: Outcome, reason: &str) {
+fn emit_event(state: &mut StateTx<'_>, id: &[u8], resolution: &Resolution, outcome: Outcome, reason: &str) {
     let event = ResolutionEvent {
         id: Bytes::copy_from_slice(id),
         r#type: resolution.r#type.clone(),

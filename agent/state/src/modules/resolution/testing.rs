@@ -188,11 +188,11 @@ pub fn redeem(chain: &mut Chain, account: &AccountKey, amount: u64) -> Code {
 
 /// Returns the resolution outcomes in order, each with its attempt number and reason.
 pub fn outcomes(chain: &Chain) -> Vec<(Outcome, u64, String)> {
-    let told = chain
+    let emitted = chain
         .events
         .iter()
         .filter(|event| event.kind == "ResolutionEvent");
-    let read = told.map(|event| ResolutionEvent::decode(event.data.clone()).unwrap());
+    let read = emitted.map(|event| ResolutionEvent::decode(event.data.clone()).unwrap());
     read.map(|event| (event.outcome(), event.attempt, event.reason))
         .collect()
 }

@@ -2,7 +2,7 @@
 //! a dispute.
 
 use super::states::{MOVE, canonical};
-use super::{Settlement, dispute, payment_channel, tell};
+use super::{Settlement, dispute, emit_event, payment_channel};
 use crate::account::Claim;
 use crate::fold::{BlockCtx, Code, StateTx};
 use crate::wire::settlement::adjudicator_event::Kind;
@@ -77,7 +77,7 @@ impl Settlement {
             mover: shown.part,
         };
         dispute::keep(state, &shown.id, &channel);
-        tell(
+        emit_event(
             state,
             (&shown.id, &shown.id),
             version,

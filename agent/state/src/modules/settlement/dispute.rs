@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::app::is_forced;
 use super::states::{other, sub_id};
-use super::{asset, expire_events, payment_channel, revealed_at, tell};
+use super::{asset, emit_event, expire_events, payment_channel, revealed_at};
 use crate::fold::{BlockCtx, Code, StateTx, key};
 use crate::modules::clock::WAKE_MAX;
 use crate::wire::settlement::adjudicator_event::Kind;
@@ -89,7 +89,7 @@ pub(super) fn pay(
             hash: lock.hash,
             to: to.into(),
         };
-        tell(state, (id, id), 0, 0, Kind::LockDecided(decided));
+        emit_event(state, (id, id), 0, 0, Kind::LockDecided(decided));
     }
     if !undecided.is_empty() {
         dispute.undecided = undecided;
@@ -132,7 +132,7 @@ fn pay_balances(
     dispute.paid = true;
     dispute.undecided = ledger.locks;
     let concluded = Concluded { paid: Some(paid) };
-    tell(state, (id, id), ledger.version, 0, Kind::Concluded(concluded));
+    emit_event(state, (id, id), ledger.version, 0, Kind::Concluded(concluded));
     Ok(())
 }
 

@@ -276,7 +276,7 @@ impl Settlement {
         };
         state.write(&key(&[b"chan/", &id]), &channel);
         let opened = Opened { params: Some(params) };
-        tell(state, (&id, &id), 0, 0, adjudicator_event::Kind::Opened(opened));
+        emit_event(state, (&id, &id), 0, 0, adjudicator_event::Kind::Opened(opened));
         Ok(())
     }
 
@@ -296,7 +296,7 @@ impl Settlement {
 }
 
 /// Emits an event for `id`, which belongs to the payment channel `family`.
-fn tell(
+fn emit_event(
     state: &mut StateTx<'_>,
     (id, family): (&Bytes, &Bytes),
     version: u64,

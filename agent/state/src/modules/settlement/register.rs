@@ -2,7 +2,7 @@
 //! wins.
 
 use super::states::{CLOSE, LEDGER_STATE, SUB_STATE, canonical, sub_id};
-use super::{dispute, expire_events, payment_channel, tell};
+use super::{dispute, emit_event, expire_events, payment_channel};
 use crate::account::{ChannelTag, Claim};
 use crate::fold::{BlockCtx, Code, StateTx};
 use crate::wire::settlement::adjudicator_event::Kind;
@@ -80,7 +80,7 @@ pub(super) fn register(
             sub: None,
         };
         let id = &register.id;
-        tell(state, (id, id), version, until, Kind::Registered(registered));
+        emit_event(state, (id, id), version, until, Kind::Registered(registered));
     }
     for place in changed.subs {
         let shown = &register.subs[place];
@@ -92,7 +92,7 @@ pub(super) fn register(
         let version = dispute_version(&channel, &id);
         // A sub-channel has no closing event. The retention period outlasts the dispute window.
         expire_events(state, &id, block);
-        tell(
+        emit_event(
             state,
             (&id, &register.id),
             version,

@@ -368,13 +368,13 @@ fn revealed_preimage_is_emitted_once() {
     let (mut chain, []) = channel([]);
     assert_eq!(reveal(&mut chain, [7; 32]), Code::Ok);
     assert_eq!(reveal(&mut chain, [7; 32]), Code::Same);
-    let told = chain.events.iter().filter(|event| event.kind == REVEALED);
-    let told: Vec<_> = told
+    let emitted = chain.events.iter().filter(|event| event.kind == REVEALED);
+    let emitted: Vec<_> = emitted
         .map(|event| Revealed::decode(event.data.clone()).unwrap())
         .collect();
     let expected = Revealed {
         preimage: Bytes::copy_from_slice(&[7; 32]),
         beat: chain.beat(),
     };
-    assert_eq!(told, [expected]);
+    assert_eq!(emitted, [expected]);
 }

@@ -69,7 +69,7 @@ impl Module for SwapChannels {
         let result = match read.and_then(|read| read.kind) {
             Some(Kind::Open(params)) => open(state, &params, block),
             Some(Kind::Register(shown)) => register(state, shown, message, block),
-            Some(Kind::Waive(said)) => waive(state, &said, block),
+            Some(Kind::Waive(request)) => waive(state, &request, block),
             None => Err(Code::Bad),
         };
         result.err().unwrap_or(Code::Ok)

@@ -11,7 +11,7 @@ const CUTS_MAX: u64 = 100;
 
 /// The data that the guard has acknowledged.
 #[derive(Default)]
-struct Told {
+struct Acknowledged {
     /// `None` if watching never started.
     version: Option<u64>,
     preimages: Vec<[u8; 32]>,
@@ -19,42 +19,45 @@ struct Told {
 }
 
 /// Publishes all states, continuing after the disk has failed.
-async fn publish_all(case: &Case) -> Told {
-    let mut told = Told::default();
+async fn publish_all(case: &Case) -> Acknowledged {
+    let mut acknowledged = Acknowledged::default();
     let first = case.first(Some(case.ledger(1)));
     let started = case.watcher.start_watching_ledger_channel(Ct::new(), first);
     let Ok((states, _events)) = started.await else {
-        return told;
+        return acknowledged;
     };
-    told.version = Some(1);
+    acknowledged.version = Some(1);
     for version in 2..=VERSIONS {
         let preimage = [u8::try_from(version).unwrap(); 32];
         if states.preimage(Ct::new(), preimage).await.is_ok() {
-            told.preimages.push(preimage);
+            acknowledged.preimages.push(preimage);
         }
         if states.publish(Ct::new(), case.ledger(version)).await.is_ok() {
-            told.version = Some(version);
+            acknowledged.version = Some(version);
         }
     }
-    told.is_stopped = case.stop(case.id()).await.is_ok();
-    told
+    acknowledged.is_stopped = case.stop(case.id()).await.is_ok();
+    acknowledged
 }
 
-async fn check(case: &Case, told: &Told) {
+async fn check(case: &Case, acknowledged: &Acknowledged) {
     let Some(kept) = case.watcher.kept(&case.id()).await else {
         // The stop may have reached the disk before the power failed, without being acknowledged.
         assert!(
-            told.version.is_none_or(|version| version == VERSIONS),
+            acknowledged.version.is_none_or(|version| version == VERSIONS),
             "forgotten"
         );
         return;
     };
-    assert!(!told.is_stopped, "a stopped channel should not be watched");
+    assert!(
+        !acknowledged.is_stopped,
+        "a stopped channel should not be watched"
+    );
     let ledger = kept.ledger.expect("a state should be stored");
     let state: LedgerState = canonical(&ledger.body).unwrap();
-    assert!(Some(state.version) >= told.version, "an older state");
+    assert!(Some(state.version) >= acknowledged.version, "an older state");
     assert_eq!(ledger, case.ledger(state.version));
-    for preimage in &told.preimages {
+    for preimage in &acknowledged.preimages {
         assert!(kept.preimages.iter().any(|kept| kept[..] == preimage[..]));
     }
     // The watcher defends the payment channel with the recovered state.
@@ -67,13 +70,16 @@ async fn published_state_is_defended_after_any_power_cut() {
     let disk = Disk::default();
     let case = Case::on(disk.clone());
     let begin = disk.steps();
-    let told = publish_all(&case).await;
-    assert_eq!((told.version, told.is_stopped), (Some(VERSIONS), true));
+    let acknowledged = publish_all(&case).await;
+    assert_eq!(
+        (acknowledged.version, acknowledged.is_stopped),
+        (Some(VERSIONS), true)
+    );
     for cut in cuts(disk.steps() - begin, CUTS_MAX) {
         let disk = Disk::default();
         let case = Case::on(disk.clone());
         disk.cut_after(cut);
-        let told = publish_all(&case).await;
-        check(&Case::on(disk.survivor(cut)), &told).await;
+        let acknowledged = publish_all(&case).await;
+        check(&Case::on(disk.survivor(cut)), &acknowledged).await;
     }
 }

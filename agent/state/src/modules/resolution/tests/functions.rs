@@ -32,9 +32,9 @@ fn with_notes() -> Rules {
             let times: u64 = state.read(text).unwrap_or_default();
             state.write(text, &(times + 1));
             state.tell("Noted", &times);
-            assert!(text != b"panic", "as it was told");
+            assert!(text != b"panic", "injected failure");
             if text == b"error" {
-                return Err("as it was told".into());
+                return Err("injected failure".into());
             }
             Ok(())
         },
@@ -91,7 +91,7 @@ fn type_exists_only_while_its_module_is_active() {
 #[test]
 fn failed_function_is_rolled_back_recorded_and_retryable() {
     for (text, reason) in [
-        ("error", "as it was told"),
+        ("error", "injected failure"),
         ("panic", "its function has panicked"),
     ] {
         let mut chain = noting();
@@ -102,8 +102,8 @@ fn failed_function_is_rolled_back_recorded_and_retryable() {
             chain.read(read)
         });
         assert_eq!(noted, [Some(1), None, Some(1)]);
-        let told = chain.events.iter().filter(|event| event.kind == "Noted");
-        assert_eq!(told.count(), 2);
+        let emitted = chain.events.iter().filter(|event| event.kind == "Noted");
+        assert_eq!(emitted.count(), 2);
         let failed = (Outcome::Failed, 1, reason.to_owned());
         assert!(outcomes(&chain).contains(&failed), "{:?}", outcomes(&chain));
         let id = short(&note(text, 1)).id;

@@ -171,11 +171,11 @@ fn expired_resolution_can_be_retried_with_fresh_votes() {
     assert_eq!(chain.send(vec![vote("bank", 1, vec![short(&next)])]), [Code::Ok]);
     assert_eq!(value(&chain), "7");
     let expected = [Outcome::Opened, Outcome::Expired, Outcome::Opened, Outcome::Done];
-    let told: Vec<_> = outcomes(&chain)
+    let emitted: Vec<_> = outcomes(&chain)
         .into_iter()
         .map(|(outcome, ..)| outcome)
         .collect();
-    assert_eq!(told, expected);
+    assert_eq!(emitted, expected);
 }
 
 #[test]
