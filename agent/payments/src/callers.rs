@@ -22,7 +22,7 @@ pub(super) struct Caller {
     answers: Vec<Result<(), PaymentError>>,
     /// Positions of the accepted requests in `answers`.
     taken: Vec<usize>,
-    /// How many accepted requests are decided.
+    /// Number of accepted requests that are decided.
     decided: usize,
     answer: oneshot::Sender<Answers>,
 }

@@ -25,7 +25,7 @@ pub enum PaymentError {
         name: String,
     },
     /// The partner has declined the offer.
-    #[error("the other member has declined: {0}")]
+    #[error("the other member declined the offer: {0}")]
     Declined(String),
     #[error("insufficient balance in the payment channel")]
     Poor,
@@ -105,7 +105,7 @@ pub enum PaymentError {
         amount: u64,
         asset: String,
     },
-    /// The amount exceeds what this member forwards.
+    /// The amount exceeds this member's forwarding limit.
     #[error("a member on the route forwards {}", forward_limit(asset, *most))]
     TooMuch {
         asset: String,

@@ -44,7 +44,7 @@ impl Payments {
         self.0.life.spawn(self.clone().keep_forgetting());
     }
 
-    /// Returns when the agent has caught up with what happened to its payment channels while it was offline.
+    /// Returns once the agent has processed the payment channel events that it missed while offline.
     pub async fn ready(&self) {
         let mut is_ready = self.0.is_ready.subscribe();
         let mut gate = self.gate().changes();

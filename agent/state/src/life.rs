@@ -58,7 +58,7 @@ mod tests {
         let life = TaskGroup::default();
         life.spawn(async {});
         life.spawn(std::future::pending());
-        life.spawn(async { panic!("on purpose") });
+        life.spawn(async { panic!("injected panic") });
         life.ended().await;
         life.end().await;
     }

@@ -66,7 +66,7 @@ struct Draft<'a> {
     writes: Writes,
     /// Permits of new events.
     taken: Vec<OwnedSemaphorePermit>,
-    /// How many events were removed.
+    /// Number of events removed.
     freed: usize,
 }
 

@@ -102,11 +102,13 @@ impl fmt::Display for ListenerState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Waiting => {
-                f.write_str("waits until the agent has caught up and its organisation is a voter")
+                f.write_str("is waiting until the agent has caught up and its organisation is a voter")
             }
             Self::Running => f.write_str("is running"),
             Self::Finished => f.write_str("has finished"),
-            Self::Failed { reason, times } => write!(f, "has failed ({times} in a row): {reason}"),
+            Self::Failed { reason, times } => {
+                write!(f, "has failed (consecutive failures: {times}): {reason}")
+            }
         }
     }
 }

@@ -474,7 +474,7 @@ mod tests {
         };
         for (snapshot, severity, text) in [
             (narrow, Severity::Warning, "would never be ordered"),
-            (made_up, Severity::Problem, "stakes have 7 eur, and should have 5"),
+            (made_up, Severity::Problem, "stakes hold 7 eur, expected 5"),
             (fast, Severity::Problem, "clock runs faster than its interval"),
             (stopped, Severity::Problem, "no rules for `votes`"),
             (alone, Severity::Problem, "no orderer responds: 127.0.0.1:7050"),

@@ -45,7 +45,7 @@ struct WaitQueue {
     beats: BTreeSet<(u64, u64)>,
     channels: BTreeSet<(Id, u64)>,
     preimages: BTreeSet<(Hash, u64)>,
-    /// How many tasks were woken.
+    /// Number of tasks woken.
     #[cfg(test)]
     woken: u64,
 }

@@ -116,7 +116,7 @@ pub(super) fn open_contract(state: &StateTx<'_>, closed: ClosedChannel) -> Optio
             "an old state was registered; the agent refutes it with the newest one",
         )
     } else {
-        (dispute.last, "paid out when the swap channel's dispute is over")
+        (dispute.last, "paid out when the swap channel's dispute ends")
     };
     let balance = closed.contracts.into_iter().next()?;
     Some(OpenContract {

@@ -329,7 +329,9 @@ impl GuardedChannel {
         let reasons = self.elsewhere.iter().zip(all.iter()).map(|(guard, status)| {
             let name = guard.name();
             if !status.counts(&all) {
-                return Some(format!("the guard {name} is the partner, and does not count"));
+                return Some(format!(
+                    "the guard {name} is the partner, so it is not counted as a guard"
+                ));
             }
             Some(format!(
                 "the guard {name} does not accept its states: {}",

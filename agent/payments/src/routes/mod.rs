@@ -48,7 +48,7 @@ pub use invoice::{Invoice, InvoiceError};
 const INVOICES: &[u8] = b"invoice/";
 /// Maximum lifetime of a lock.
 pub(super) const MAX_LOCK_LIFETIME: Duration = Duration::from_hours(7 * 24);
-/// How long an invoice can be paid.
+/// Validity period of an invoice.
 const INVOICE_TIME: Duration = Duration::from_hours(30 * 24);
 /// Time allowed for the payee, in addition to the time for each hop.
 const RECEIVER_TIME: Duration = Duration::from_mins(20);

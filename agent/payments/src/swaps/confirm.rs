@@ -15,7 +15,7 @@ pub(crate) enum Undefended {
     NotFollowed,
     #[error("this agent cannot rely on channel {channel}: {source}")]
     Closed { channel: String, source: Closed },
-    #[error("channel {channel} does not hold the deposits yet; try again when it does")]
+    #[error("the deposits are not recorded on channel {channel} yet; try again once they are")]
     NotOpen { channel: String },
     #[error(
         "channel {channel} has paid out, or its dispute window has ended or is about to; do not rely on this state"

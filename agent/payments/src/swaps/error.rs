@@ -17,7 +17,7 @@ pub enum SwapError {
     Unknown { id: String },
     #[error("unknown asset `{asset}`; available assets: {known}")]
     NoAsset { asset: String, known: String },
-    #[error("several ordering channels have the asset `{asset}`; name the channel too")]
+    #[error("several ordering channels have the asset `{asset}`; specify the channel as well")]
     AmbiguousAsset { asset: String },
     #[error(
         "a swap channel needs two assets from two different ordering channels, with a deposit above 0 in each"

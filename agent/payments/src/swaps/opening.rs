@@ -93,7 +93,7 @@ impl Swaps {
         if entry.channel.has_stopped() {
             let reason = entry
                 .failure
-                .unwrap_or_else(|| "a member has closed it".to_owned());
+                .unwrap_or_else(|| "a member closed the swap channel".to_owned());
             return Err(SwapError::NotOpened(reason));
         }
         Ok(agreement.id().clone())

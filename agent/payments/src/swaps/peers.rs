@@ -265,7 +265,7 @@ impl Entry {
             Kind::Update(update) if is_partner => self.partner_update = Some(update),
             Kind::Decline(reason) if is_partner && self.channel.signed_params().is_none() => {
                 self.channel.record.is_closing = true;
-                self.failure = Some(format!("the partner has declined: {reason}"));
+                self.failure = Some(format!("the partner declined: {reason}"));
             }
             Kind::Watching(kept) if is_guard => {
                 self.channel.take_newest(kept.newest.as_ref(), false);

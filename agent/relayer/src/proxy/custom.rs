@@ -81,9 +81,10 @@ pub(super) fn create(
     let factory = FACTORIES.lock().get(name).cloned();
     let created = match factory {
         Some(factory) => factory(context),
-        None => {
-            Err("this program has not registered it; check the name, or run the program that has it".into())
-        }
+        None => Err(
+            "no server with this name is registered; check the name, or run the binary that registers it"
+                .into(),
+        ),
     };
     Some(created.map_err(|error| OptionError {
         name: "url",

@@ -158,7 +158,7 @@ impl HttpProxy {
         if settings.waiting_max == 0 {
             return Err(OptionError {
                 name: "waiting_max",
-                reason: "no request could be served; choose 1 or more".to_owned(),
+                reason: "must be at least 1, otherwise no request can be served".to_owned(),
             });
         }
         let services = settings.services.iter();

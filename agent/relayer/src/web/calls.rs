@@ -208,7 +208,7 @@ impl Base {
         let path = asked.path().to_ascii_lowercase();
         let path = path.replace("%2e", ".").replace("%2f", "/").replace("%5c", "/");
         let mut parts = path.split(['/', '\\']);
-        // Some servers ignore what follows a semicolon.
+        // Some servers ignore the text after a semicolon.
         parts.all(|part| part.split(';').next() != Some(".."))
     }
 

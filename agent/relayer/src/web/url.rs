@@ -9,13 +9,13 @@ use percent_encoding::percent_decode_str;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UrlError {
-    #[error("it has no URL that begins with http:// or https://")]
+    #[error("the URL is missing or does not begin with http:// or https://")]
     NotHttp,
     #[error("the URL has a query, which cannot be combined with those of requests")]
     Query,
     #[error("the URL has a fragment (#), which is never sent to a server")]
     Fragment,
-    #[error("the URL has a login, which every member could read and which gateways do not send")]
+    #[error("the URL contains credentials, which every member could read and which gateways do not send")]
     Login,
 }
 

@@ -68,7 +68,7 @@ impl State {
 
     fn check_power(&self) -> Result<(), BackendError> {
         if self.is_off() {
-            return Err(io::Error::other("the power is off").into());
+            return Err(io::Error::other("simulated power failure").into());
         }
         Ok(())
     }

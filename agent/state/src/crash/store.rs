@@ -70,14 +70,21 @@ fn check(store: &Store, acked: Acked, cut: u64) {
         let found = number("first");
         assert!(
             found >= acked,
-            "cut {cut}: {acked} was kept, and {found} is there"
+            "cut {cut}: {acked} was acknowledged, but found {found}"
         );
-        assert!(found <= acked + 1, "cut {cut}: nobody has written {found}");
-        assert_eq!(found, number("last"), "cut {cut}: half a batch");
+        assert!(
+            found <= acked + 1,
+            "cut {cut}: found {found}, which was never written"
+        );
+        assert_eq!(found, number("last"), "cut {cut}: batch was partially written");
         let pages = view.scan(&key(writer, "page"), &key(writer, "q"), 99).unwrap();
         let pages: Vec<_> = pages.into_iter().map(|(key, _)| key).collect();
         let expected = (found > 0).then(|| page(writer, found)).into_iter();
-        assert_eq!(pages, expected.collect::<Vec<_>>(), "cut {cut}: half a batch");
+        assert_eq!(
+            pages,
+            expected.collect::<Vec<_>>(),
+            "cut {cut}: batch was partially written"
+        );
     }
 }
 

@@ -80,7 +80,7 @@ pub enum FoldError {
     /// The channel has switched to rules that this program does not support.
     #[error(
         "from block {block} on, the channel uses version {version} of the rules for `{module}`, which this \
-         program does not have; install a newer version, which resumes where this one stopped"
+         agent does not support; install a newer version, which resumes where this one stopped"
     )]
     NoRules {
         module: String,

@@ -167,14 +167,14 @@ impl<'a> StateTx<'a> {
     /// A corrupt record aborts the block, since continuing without it would make the state diverge from other agents.
     fn decode<M: Message + Default>(&self, key: &[u8], value: &[u8]) -> Option<M> {
         let decoded = M::decode(value);
-        let damaged = |error| {
+        let corrupt = |error| {
             let key = key.escape_ascii();
             SourceError(format!(
                 "the record {key} is corrupt ({error}); rebuild the state from the channel's blocks"
             ))
         };
         decoded
-            .map_err(|error| *self.fault.borrow_mut() = Some(damaged(error)))
+            .map_err(|error| *self.fault.borrow_mut() = Some(corrupt(error)))
             .ok()
     }
 
@@ -385,7 +385,7 @@ mod tests {
         let state = StateTx::new(&source, &none, &fault, "test");
         assert_eq!(state.read::<u64>(b"a1"), None);
         let error_text = fault.take().unwrap().to_string();
-        assert!(error_text.contains(r"test\x00a1 is damaged"), "{error_text}");
+        assert!(error_text.contains(r"test\x00a1 is corrupt"), "{error_text}");
         assert!(state.list::<u64>(b"a", 9).is_empty());
         assert!(fault.take().is_some());
     }

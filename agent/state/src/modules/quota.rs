@@ -8,7 +8,7 @@
 use super::RulesVersion;
 use crate::fold::{BlockCtx, Code, Message, StateTx, key};
 
-/// How many records of one kind an organisation may create.
+/// Maximum number of records of one kind that an organisation may create.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quota {
     pub(super) kind: &'static str,

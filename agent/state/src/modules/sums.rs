@@ -26,7 +26,7 @@ type Amounts = BTreeMap<String, u64>;
 
 /// A sum that does not match its expected value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what} have {found} {asset}, and should have {expected}")]
+#[error("{what} hold {found} {asset}, expected {expected}")]
 pub struct WrongSum {
     pub asset: String,
     /// A description of the funds that were summed.
@@ -155,10 +155,7 @@ mod tests {
         damage(&mut chain, asset::NAME, &account(count - 1), &3u64);
         let wrong = check(&chain.state).unwrap();
         assert_eq!(wrong.len(), 1, "{wrong:?}");
-        let error_text = format!(
-            "accounts and modules have {} {EURO}, and should have {count}",
-            count + 2
-        );
+        let error_text = format!("accounts and modules hold {} {EURO}, expected {count}", count + 2);
         assert_eq!(wrong[0].to_string(), error_text);
     }
 

@@ -61,8 +61,8 @@ pub enum ReplicaError {
     Fold(#[from] FoldError),
     /// The blocks do not extend the chain that has been applied so far.
     #[error(
-        "block {number} does not follow the one that was folded before it: the orderers have another chain; ask their \
-         operators which one is right, and then run `ordain-agent state rebuild`"
+        "block {number} does not link to the previously applied block: the orderers have a different chain; \
+         ask their operators which chain is correct, then run `ordain-agent state rebuild`"
     )]
     OtherChain { number: u64 },
     /// A block that the orderers signed cannot be decoded.
@@ -317,7 +317,7 @@ impl Follower {
             };
             let mut together = match next {
                 Ok(Some(block)) => vec![block],
-                Ok(None) => return Ok("the program is shutting down".to_owned()),
+                Ok(None) => return Ok("the agent is shutting down".to_owned()),
                 Err(error) => return Ok(error.to_string()),
             };
             self.source.delivered();
@@ -370,7 +370,7 @@ impl Follower {
             warn(&self.client, &lacks);
         }
         if is_behind && !before.is_behind {
-            let what = "this agent is far behind the orderers; it refutes old payment channel states, and all other work waits";
+            let what = "this agent is far behind the orderers; until it catches up, it only refutes old payment channel states";
             warn(&self.client, what);
         }
     }

@@ -97,7 +97,7 @@ async fn corrupt_record_stops_the_agent() {
     );
     let error_text = replica.events(0, 9).unwrap_err().to_string();
     assert!(
-        error_text.contains("state rebuild recreates state.redb"),
+        error_text.contains("state rebuild` to recreate state.redb"),
         "{error_text}"
     );
     assert!(!replica.events(1, 9).unwrap().is_empty());

@@ -22,8 +22,8 @@ pub(super) fn check(store: &Store) -> Result<(), StoreError> {
     let format = of(store)?;
     if format > NEWEST {
         return Err(store.error(format!(
-            "it has format {format}, and this program reads formats up to {NEWEST}; nothing was changed; run the version of the \
-             program that wrote it, or a newer one"
+            "it has format {format}, but this version supports formats up to {NEWEST}; the file was not \
+             modified; run the version of the program that wrote it, or a newer one"
         )));
     }
     Ok(())

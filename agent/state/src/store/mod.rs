@@ -35,9 +35,9 @@ use crate::fold::{Source, SourceError, Writes};
 use writer::{Job, Writer};
 
 const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
-const IN_USE: &str = "is in use; another agent runs on this folder, stop that one first";
-const REPAIR: &str = "ordain-agent state rebuild recreates state.redb, and ordain-agent restore restores a backup of own.redb \
-     once its folder is moved away";
+const IN_USE: &str = "is in use; another agent is running in this directory, stop it first";
+const REPAIR: &str = "run `ordain-agent state rebuild` to recreate state.redb; for own.redb, move its directory away and run \
+     `ordain-agent restore` with a backup";
 /// Capacity of the write queue. Further callers wait for a free slot.
 const WAITING_MAX: usize = 1024;
 
@@ -127,7 +127,7 @@ impl Store {
         let database = database.map_err(|error| {
             failed(match error {
                 DatabaseError::DatabaseAlreadyOpen => IN_USE.to_owned(),
-                error if is_damage(&error) => format!("{error}; the file is damaged: {REPAIR}"),
+                error if is_damage(&error) => format!("{error}; the file is corrupt: {REPAIR}"),
                 error => error.to_string(),
             })
         })?;
@@ -220,8 +220,8 @@ impl Store {
 
     pub fn unreadable(&self, key: &[u8], reason: &dyn std::fmt::Display) -> StoreError {
         self.error(format!(
-            "the record {} cannot be read ({reason}); run the version of the program that wrote it. If that is this one, the file is \
-             damaged: {REPAIR}",
+            "the record {} cannot be read ({reason}); run the version of the program that wrote it. If this \
+             version wrote it, the file is corrupt: {REPAIR}",
             key.escape_ascii()
         ))
     }

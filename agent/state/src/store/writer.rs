@@ -84,7 +84,7 @@ impl Writer {
             self.wait_for_disk(&reason, open, backoff.next_pause());
         }
         if self.shared.trouble.lock().take().is_some() {
-            tracing::info!("{} can be written again", self.shared.path.display());
+            tracing::info!("{} is writable again", self.shared.path.display());
         }
         Ok(())
     }
@@ -107,7 +107,7 @@ impl Writer {
         let shared = &self.shared;
         if shared.trouble.lock().replace(reason.to_owned()).is_none() {
             let path = shared.path.display();
-            tracing::error!("{path} cannot be written; pending writes are retried until it can: {reason}");
+            tracing::error!("cannot write to {path}, retrying pending writes: {reason}");
         }
         let failed = shared.database.write().take();
         drop(failed); // otherwise the file would still be in use

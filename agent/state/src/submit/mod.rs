@@ -247,7 +247,7 @@ impl Submitter {
                 receipt::note_submission(receipt);
                 Ok(code)
             }
-            Some(End::TakenBack) => Err(self.0.store.error("the message was taken back".to_owned())),
+            Some(End::TakenBack) => Err(self.0.store.error("the message was withdrawn".to_owned())),
             Some(End::NotWritten(error)) => Err(error),
             None => Err(self.0.store.error("the agent is stopping".to_owned())),
         }

@@ -163,7 +163,7 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
         for (command, told) in [
             (
                 "offer south --give eur=1 --get rome/eur=1",
-                "name the channel too",
+                "specify the channel as well",
             ),
             (
                 "offer south --give paris/eur=1001 --get rome/eur=1",

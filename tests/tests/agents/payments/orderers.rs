@@ -148,7 +148,7 @@ async fn conflicting_block_raises_alarm_and_changes_nothing() {
     }
     wait_for(north.replica(), |position| {
         let trouble = position.trouble.as_deref().unwrap_or_default();
-        trouble.contains("the orderers have another chain")
+        trouble.contains("the orderers have a different chain")
     })
     .await;
     assert_eq!(north.replica().position().borrow().height, height);

@@ -18,7 +18,7 @@ pub struct PairContext {
     pub now: u64,
     /// Longest delay from submitting a message to its block, in beats.
     pub delay: u64,
-    /// How many beats ahead a lock may expire.
+    /// Maximum number of beats until a lock expires.
     pub lock_max: u64,
     /// Known facts about the hashes that [`Pair::hashes`](crate::pair::Pair::hashes) returns. Requests for other hashes
     /// are refused.

@@ -163,7 +163,8 @@ fn say(kind: Option<Kind>) -> Step {
 fn refuse(version: u64, refused: Vec<Request>) -> Kind {
     Kind::Refuse(Refuse {
         version,
-        reason: "the proposal is not the newest state with acceptable changes applied".to_owned(),
+        reason: "the proposed state does not match the latest state with the valid changes applied"
+            .to_owned(),
         refused,
     })
 }

@@ -76,7 +76,7 @@ fn restored_member_keeps_highest_version_received() {
             restored.record().complete.clone(),
         )
     };
-    // The same signature twice, which the other member can produce alone.
+    // The other member can produce a duplicate signature on its own.
     let forged = Signed {
         leader: newest.follower.clone(),
         ..newest.clone()

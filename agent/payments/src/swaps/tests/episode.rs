@@ -26,8 +26,8 @@ const STEPS_MAX: u64 = 400;
 pub(super) enum World {
     /// One clock may run at half speed. Both ledgers end with the same balances.
     Timely,
-    /// One clock runs at a fifth of the speed. The member gets at least what one of its last states gives it on both
-    /// ledgers.
+    /// One clock runs at a fifth of the speed. On both ledgers, the member receives at least its balance in one of its
+    /// latest states.
     Slow,
     /// A Byzantine guard has leaked the permit to the partner. The guarantee is that of `Slow`.
     LeakedPermit,

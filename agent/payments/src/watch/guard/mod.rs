@@ -1,4 +1,4 @@
-//! The loop of a guard: compares stored states with the ordering channel, and submits what is due.
+//! The guard's main loop: compares stored states with the ordering channel, and submits due messages.
 //!
 //! ```text
 //! a block, a beat ──┐

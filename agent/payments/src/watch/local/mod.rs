@@ -124,14 +124,14 @@ impl Watcher {
     }
 
     /// The record of the payment channel `id`, or of the parent of the sub-channel `id`.
-    #[allow(clippy::unused_async, reason = "callers await it")]
+    #[allow(clippy::unused_async, reason = "async is part of the public API")]
     pub async fn kept(&self, id: &PaymentChannelId) -> Option<Watched> {
         let at = self.shared.slots.family_of(id, &self.owner);
         self.watched(&at)
     }
 
     /// The record of the next payment channel after `id`. To list all, start with an empty id.
-    #[allow(clippy::unused_async, reason = "callers await it")]
+    #[allow(clippy::unused_async, reason = "async is part of the public API")]
     pub async fn kept_after(&self, id: &PaymentChannelId) -> Option<Watched> {
         let mut last = id.clone();
         while let Some(at) = self.shared.slots.after(&last, &self.owner) {
@@ -199,7 +199,7 @@ impl Watcher {
         }
     }
 
-    /// How many payment channels are watched for this organisation.
+    /// Returns the number of payment channels watched for this organisation.
     pub fn count(&self) -> usize {
         self.shared.slots.count(&self.owner)
     }

@@ -138,7 +138,10 @@ impl Module for Relays {
         let settled = settling::settle_due(state, &header, block);
         // The released amounts were reserved earlier. If they were missing, the panic would discard the partial
         // changes.
-        assert!(settled.is_ok(), "shares and bonds are there");
+        assert!(
+            settled.is_ok(),
+            "the module should hold enough funds for shares and bonds"
+        );
     }
 
     fn end_of_block(&self, state: &mut StateTx<'_>, block: &BlockCtx<'_>) {

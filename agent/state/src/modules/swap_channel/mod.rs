@@ -78,7 +78,11 @@ impl Module for SwapChannels {
     fn due(&self, state: &mut StateTx<'_>, id: &[u8], _block: &BlockCtx<'_>) {
         if let Some(channel) = find(state, id).filter(|channel| !channel.is_closed) {
             let paid = pay(state, channel);
-            assert_eq!(paid, Ok(()), "a state shares out what the module holds");
+            assert_eq!(
+                paid,
+                Ok(()),
+                "a state should distribute exactly the funds that the module holds"
+            );
         }
     }
 }

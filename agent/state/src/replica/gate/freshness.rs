@@ -30,7 +30,7 @@ const WINDOW_TTL: Duration = Duration::from_mins(1);
 pub(super) struct ReplicaView {
     pub(super) height: u64,
     pub(super) beat: u64,
-    /// How many consenters may be Byzantine. `None` unless the channel uses BFT.
+    /// Maximum number of Byzantine consenters. `None` unless the channel uses BFT.
     pub(super) byzantine_max: Option<usize>,
     /// The fold is working through a backlog.
     pub(super) is_busy: bool,

@@ -1,4 +1,4 @@
-//! The heights that orderers report, and what they prove.
+//! Tracks the heights that orderers report and the height that these reports confirm.
 //!
 //! An orderer *vouches* for the time of a request once the replica has reached the height in its response. A quorum
 //! must vouch, so a height that is too low proves nothing on its own, and one that is too high only withholds a single

@@ -59,7 +59,7 @@ pub struct Current(());
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Closed {
-    #[error("its state differs from that of most others")]
+    #[error("its state differs from that of most other agents")]
     Difference,
     #[error("it cannot read the next block of the ordering channel")]
     Stuck,
@@ -350,9 +350,9 @@ impl Gate {
             let (verdict, channel) = (self.check(), self.0.client.signer().channel());
             match (std::mem::replace(&mut was_open, verdict.is_ok()), verdict) {
                 (true, Err(reason)) => {
-                    tracing::warn!("channel {channel}: the agent is not current: {reason}");
+                    tracing::warn!("channel {channel}: the agent is not up to date: {reason}");
                 }
-                (false, Ok(_)) => tracing::info!("channel {channel}: the agent is current"),
+                (false, Ok(_)) => tracing::info!("channel {channel}: the agent is up to date"),
                 _ => {}
             }
             sleep(TICK).await;

@@ -119,7 +119,7 @@ impl Reader {
             scope: Scope::State,
         };
         if reader.read(MAGIC.len() as u64)? != MAGIC {
-            return Err(reader.invalid("it does not begin like a snapshot"));
+            return Err(reader.invalid("the snapshot header is missing"));
         }
         reader.scope = match reader.read(2)?[..] {
             [FORMAT, 0] => Scope::State,
@@ -145,14 +145,14 @@ impl Reader {
     pub(super) fn finish(mut self) -> Result<Account, SnapshotError> {
         let hash = self.hash.clone().finalize();
         if self.read(32)? != hash[..] {
-            return Err(self.invalid("its checksum is wrong"));
+            return Err(self.invalid("checksum mismatch"));
         }
         let (account, signature) = (self.read(32)?, self.read(64)?);
         let is_signer = |account: &Account| {
             Claim::new(EXPORT, &self.channel, *account, &hash, &signature).is_some_and(|claim| claim.verify())
         };
         let signer = Account::from_bytes(&account).ok().filter(is_signer);
-        signer.ok_or_else(|| self.invalid("its signature is wrong"))
+        signer.ok_or_else(|| self.invalid("its signature is invalid"))
     }
 
     fn length(&mut self) -> Result<u64, SnapshotError> {

@@ -158,7 +158,7 @@ async fn forged_snapshot_is_rejected() {
     for (number, forge) in forgeries.into_iter().enumerate() {
         let snapshot = network.export(&format!("forged{number}"), Scope::State, forge);
         let error = network.verify(&snapshot).await.unwrap_err().to_string();
-        assert!(error.contains("another state hash"), "{number}: {error}");
+        assert!(error.contains("a different state hash"), "{number}: {error}");
     }
 }
 

@@ -39,7 +39,7 @@ const IDLE: Duration = Duration::from_millis(250);
 const TOGETHER_MAX: usize = 64;
 
 const WRONG_CONFIG: SnapshotError =
-    SnapshotError::Wrong("its config is not the one that the channel had at its height");
+    SnapshotError::Wrong("its config does not match the channel config at its height");
 
 /// The evidence for a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -223,7 +223,7 @@ impl Tally {
             side.insert(ticked.organisation);
             if side.len() as u64 >= ticked.needed {
                 let wrong =
-                    SnapshotError::Wrong("a majority of the tickers has published another state hash");
+                    SnapshotError::Wrong("a majority of the tickers published a different state hash");
                 return agrees.then_some(true).ok_or(wrong);
             }
         }
@@ -261,7 +261,7 @@ fn is_body(signed: &SignedSetup, setup: &Setup) -> bool {
 async fn until_tick(blocks: &mut Blocks) -> Result<Vec<SealedBlock>, SnapshotError> {
     let mut batch = Vec::new();
     while let Ok(next) = timeout(IDLE, blocks.next()).await {
-        let block = next?.ok_or(SnapshotError::Unverifiable("the program is shutting down"))?;
+        let block = next?.ok_or(SnapshotError::Unverifiable("the agent is shutting down"))?;
         let entries = block
             .decode()
             .ok()
