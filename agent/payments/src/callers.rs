@@ -68,10 +68,10 @@ impl Callers {
         let Some((first, caller)) = self.0.range_mut(..=number).next_back() else {
             return;
         };
-        let Some(place) = caller.taken.get(caller.decided) else {
+        let Some(index) = caller.taken.get(caller.decided) else {
             return;
         };
-        caller.answers[*place] = answer;
+        caller.answers[*index] = answer;
         caller.decided += 1;
         if caller.decided == caller.taken.len() {
             let first = *first;
@@ -84,8 +84,8 @@ impl Callers {
     /// Fails all open requests.
     pub(super) fn give_up(&mut self, why: &PaymentError) {
         for (_, mut caller) in std::mem::take(&mut self.0) {
-            for place in &caller.taken[caller.decided..] {
-                caller.answers[*place] = Err(why.clone());
+            for index in &caller.taken[caller.decided..] {
+                caller.answers[*index] = Err(why.clone());
             }
             caller.answer();
         }

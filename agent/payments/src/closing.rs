@@ -107,7 +107,7 @@ impl Payments {
     /// restart.
     pub(super) fn close_soon(&self, id: Id) {
         let payments = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             if let Err(error) = payments.ask_to_close(&id).await {
                 tracing::warn!("cannot close payment channel {}: {error}", hex::encode(&id));
             }
@@ -115,9 +115,9 @@ impl Payments {
     }
 
     /// Submits the final state, which both members have signed.
-    pub(super) fn show_final(&self, id: Id, record: Record) {
+    pub(super) fn submit_final_state(&self, id: Id, record: Record) {
         let payments = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             if let Err(error) = payments.register(&id, &record).await {
                 tracing::warn!(
                     "cannot submit the final state of payment channel {}: {error}",
@@ -230,7 +230,7 @@ impl Payments {
         let id = event.family;
         match event.kind {
             Some(Kind::Opened(opened)) => {
-                self.take_up(opened.params.unwrap_or_default()).await?;
+                self.adopt_opened(opened.params.unwrap_or_default()).await?;
                 self.send_command(&id, Command::Opened).await;
             }
             Some(Kind::Registered(_) | Kind::Progressed(_)) => self.stop(&id).await,

@@ -58,7 +58,7 @@ impl Default for Instances {
 impl Instances {
     /// Removes instance messages from a partner's batch and returns the responses. Fails if the partner keeps its
     /// connection to another instance.
-    pub(super) fn hear(
+    pub(super) fn receive(
         &self,
         partner: Account,
         messages: &mut Vec<PairMessage>,

@@ -174,7 +174,7 @@ impl Default for Terms {
 pub struct Payments(Arc<Shared>);
 
 struct Shared {
-    life: TaskGroup,
+    task_group: TaskGroup,
     key: AccountKey,
     replica: Replica,
     submitter: Submitter,
@@ -248,7 +248,7 @@ impl Payments {
         let received_log = ReceivedLog::open(parts.store.clone())?;
         let payments = Self(Arc::new(Shared {
             preimages: Preimages::open(parts.store.clone())?,
-            life: parts.life,
+            task_group: parts.life,
             key: parts.key,
             replica: parts.replica,
             submitter: parts.submitter,
@@ -276,9 +276,9 @@ impl Payments {
             .filter_map(|(record, subs)| payments.add_channel(record, subs))
             .collect();
         for task in tasks {
-            payments.0.life.spawn(task);
+            payments.0.task_group.spawn(task);
         }
-        payments.0.life.spawn(payments.clone().begin(parts.heard));
+        payments.0.task_group.spawn(payments.clone().begin(parts.heard));
         Ok(payments)
     }
 

@@ -79,7 +79,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 pub struct Links(Arc<Shared>);
 
 struct Shared {
-    life: TaskGroup,
+    task_group: TaskGroup,
     key: AccountKey,
     channel: ChannelTag,
     tls: Option<MemberTls>,
@@ -94,7 +94,7 @@ struct Shared {
 
 impl Links {
     pub fn new(
-        life: TaskGroup,
+        task_group: TaskGroup,
         key: AccountKey,
         channel: ChannelTag,
         tls: Option<MemberTls>,
@@ -102,7 +102,7 @@ impl Links {
     ) -> (Self, mpsc::Receiver<PeerEvent>) {
         let (event_sender, inbox) = mpsc::channel(WAITING_MAX);
         let shared = Shared {
-            life,
+            task_group,
             key,
             channel,
             tls,
@@ -192,7 +192,7 @@ impl Links {
         let mut config = self.0.config.clone();
         acceptor.set_channel_roots(roots(&config.borrow_and_update()));
         let renewed = acceptor.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             while config.changed().await.is_ok() {
                 renewed.set_channel_roots(roots(&config.borrow_and_update()));
             }
@@ -203,11 +203,11 @@ impl Links {
             file: "listener".into(),
             source,
         })?;
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             while let Some(connection) = incoming.accept().await {
                 let (links, guarded) = (links.clone(), Arc::clone(&guarded));
-                let life = links.0.life.clone();
-                life.spawn(async move {
+                let task_group = links.0.task_group.clone();
+                task_group.spawn(async move {
                     if let Err(error) = links.accept(connection, &guarded).await {
                         tracing::debug!("connection from a member closed: {error}");
                     }
@@ -226,7 +226,7 @@ impl Links {
         let address: sdk::Address = address.parse()?;
         let (known, account) = watch::channel(None);
         let links = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             let mut backoff = BACKOFF;
             while !known.is_closed() || known.borrow().is_some() {
                 let partner = *known.borrow();
@@ -274,11 +274,11 @@ impl Links {
             return false;
         };
         let (links, guarded, mut incoming) = (self.clone(), Arc::clone(guarded), host.listen());
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             while let Some(peer) = incoming.recv().await {
                 let organisation = organisation_of(&peer.certificate, &links.0.config.borrow());
                 let (accepting, guarded) = (links.clone(), Arc::clone(&guarded));
-                links.0.life.spawn(async move {
+                links.0.task_group.spawn(async move {
                     drop(
                         accepting
                             .admit(peer.socket, organisation, String::new(), &guarded)
@@ -416,7 +416,7 @@ impl Links {
         let receiving = async {
             loop {
                 let mut messages = incoming.messages().await?;
-                let answer = self.0.instances.hear(account, &mut messages, &is_alive)?;
+                let answer = self.0.instances.receive(account, &mut messages, &is_alive)?;
                 self.say(account, answer);
                 self.0
                     .event_sender

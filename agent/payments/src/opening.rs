@@ -49,7 +49,7 @@ impl Payments {
     /// waiting.
     pub async fn open(&self, opening: Opening) -> Result<Id, PaymentError> {
         let (payments, (answer, opened)) = (self.clone(), oneshot::channel());
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             let _ = answer.send(payments.offer(opening).await);
         });
         opened.await.map_err(|_| PaymentError::Stopping)?
@@ -151,7 +151,7 @@ impl Payments {
                 continue;
             }
             let payments = self.clone();
-            self.0.life.spawn(async move {
+            self.0.task_group.spawn(async move {
                 payments.0.submitter.wait_for_all(&submission_key(&id)).await;
                 if matches!(payments.in_state(&id), Ok(None)) {
                     let reason = "the offering agent was restarted";
@@ -270,7 +270,7 @@ impl Payments {
         };
         self.0.accepting.lock().insert(id.clone(), record.clone());
         let payments = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             let written = payments.write(&id, &record).await;
             if written.is_ok() {
                 payments.add(record);

@@ -91,7 +91,7 @@ impl Payments {
     /// Registers a new payment channel and starts its task.
     pub(super) fn add(&self, record: Record) {
         if let Some(work) = self.add_channel(record, Vec::new()) {
-            self.0.life.spawn(work);
+            self.0.task_group.spawn(work);
         }
     }
 
@@ -103,7 +103,7 @@ impl Payments {
     }
 
     /// Dispatches messages of other members to the payment channels.
-    pub(super) async fn hear(self, mut peer_events: mpsc::Receiver<PeerEvent>) {
+    pub(super) async fn receive(self, mut peer_events: mpsc::Receiver<PeerEvent>) {
         while let Some(event) = peer_events.recv().await {
             match event {
                 PeerEvent::Connected(account) => {

@@ -91,7 +91,7 @@ impl Payments {
     pub(super) fn ask_guards(&self, id: &Id) {
         for guard in self.0.guards.elsewhere.clone() {
             let (payments, id) = (self.clone(), id.clone());
-            self.0.life.spawn(async move {
+            self.0.task_group.spawn(async move {
                 if let Some(kept) = payments.ask_guard(&guard, &id).await {
                     payments.recover(id, kept).await;
                 }
@@ -168,6 +168,6 @@ impl GuardedMember for Payments {
     }
 
     fn found_unknown_state(&self, id: Id, kept: Watched) {
-        self.0.life.spawn(self.clone().recover(id, kept));
+        self.0.task_group.spawn(self.clone().recover(id, kept));
     }
 }

@@ -37,11 +37,11 @@ impl Payments {
         }
         self.forget_offers();
         self.0.is_ready.send_replace(true);
-        self.0.life.spawn(self.clone().log_gate());
-        self.0.life.spawn(self.clone().follow(next_event));
-        self.0.life.spawn(self.clone().hear(peer_events));
-        self.0.life.spawn(self.clone().keep_routes());
-        self.0.life.spawn(self.clone().keep_forgetting());
+        self.0.task_group.spawn(self.clone().log_gate());
+        self.0.task_group.spawn(self.clone().follow(next_event));
+        self.0.task_group.spawn(self.clone().receive(peer_events));
+        self.0.task_group.spawn(self.clone().keep_routes());
+        self.0.task_group.spawn(self.clone().run_cleanup());
     }
 
     /// Returns once the agent has processed the payment channel events that it missed while offline.
@@ -61,7 +61,7 @@ impl Payments {
     async fn sync_status(&self) -> Result<(), StoreError> {
         let own = self.0.key.account();
         for params in self.0.replica.read(|state| channels_of(state, own))? {
-            self.take_up(params).await?;
+            self.adopt_opened(params).await?;
         }
         for id in self.ids() {
             let Ok(params) = self
@@ -84,7 +84,7 @@ impl Payments {
 
     /// Adds a payment channel that is open but has no record, which happens after a restore or if the partner opens one
     /// that this member declined. The payment channel is closed without signing any state.
-    pub(super) async fn take_up(&self, params: Params) -> Result<(), StoreError> {
+    pub(super) async fn adopt_opened(&self, params: Params) -> Result<(), StoreError> {
         let Some(part) = params.part_of(self.0.key.account()) else {
             return Ok(());
         };

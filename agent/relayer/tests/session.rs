@@ -59,7 +59,7 @@ struct Agent {
 }
 
 impl Agent {
-    async fn start(folder: &TempDir, life: &TaskGroup) -> Self {
+    async fn start(folder: &TempDir, task_group: &TaskGroup) -> Self {
         let organisation = |name: &str, kind| Organisation {
             msp_id: name.to_owned(),
             identities: OrgSpec::new(kind, &format!("{name}.example"), KeyType::Ed25519).with_users(1),
@@ -92,13 +92,13 @@ impl Agent {
             &genesis,
             Rules::default(),
             store("state.redb"),
-            life,
+            task_group,
         );
         let replica = replica.unwrap();
         let own = store("messages.redb");
-        let submitter = Submitter::start(client.clone(), replica.clone(), own, life.clone()).unwrap();
+        let submitter = Submitter::start(client.clone(), replica.clone(), own, task_group.clone()).unwrap();
         let ticking = replica.clone();
-        life.spawn(async move { ticker::run(client, ticking, ORGANISATION).await });
+        task_group.spawn(async move { ticker::run(client, ticking, ORGANISATION).await });
         Self { replica, submitter }
     }
 
@@ -253,8 +253,8 @@ async fn session_is_served_claimed_challenged_proven_and_paid() {
 }
 
 async fn play() {
-    let (folder, life) = (tempfile::tempdir().unwrap(), TaskGroup::default());
-    let agent = Agent::start(&folder, &life).await;
+    let (folder, task_group) = (tempfile::tempdir().unwrap(), TaskGroup::default());
+    let agent = Agent::start(&folder, &task_group).await;
     agent.set_up(&folder).await;
     let [application, supplier] = [1, 2].map(|number| AccountKey::from_seed([number; 32]));
     for (number, key) in (0..).zip([&application, &supplier]) {
@@ -297,7 +297,7 @@ async fn play() {
     assert_eq!(balance.unwrap(), REQUESTS * PRICE);
     relays.stop().await.unwrap();
     miner.stop(Ct::new()).await.unwrap();
-    life.end().await;
+    task_group.end().await;
 }
 
 /// Sets the service's price and starts serving it.

@@ -55,11 +55,11 @@ mod tests {
 
     #[tokio::test]
     async fn panicking_task_stops_the_whole_group() {
-        let life = TaskGroup::default();
-        life.spawn(async {});
-        life.spawn(std::future::pending());
-        life.spawn(async { panic!("injected panic") });
-        life.ended().await;
-        life.end().await;
+        let task_group = TaskGroup::default();
+        task_group.spawn(async {});
+        task_group.spawn(std::future::pending());
+        task_group.spawn(async { panic!("injected panic") });
+        task_group.ended().await;
+        task_group.end().await;
     }
 }

@@ -89,7 +89,7 @@ impl Events {
         store: Store,
         replica: Replica,
         types: Arc<Types>,
-        life: &TaskGroup,
+        task_group: &TaskGroup,
     ) -> Result<Self, StoreError> {
         let (jobs, queue) = mpsc::channel(QUEUE_MAX);
         let events = Self {
@@ -110,7 +110,7 @@ impl Events {
             from = [&last[..], &[0]].concat();
         }
         events.room.add_permits(EVENTS_MAX.saturating_sub(count));
-        life.spawn(write_all(events.store.clone(), Arc::clone(&events.room), queue));
+        task_group.spawn(write_all(events.store.clone(), Arc::clone(&events.room), queue));
         Ok(events)
     }
 

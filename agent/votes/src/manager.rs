@@ -48,7 +48,7 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Listeners(Arc<Shared>);
 
 struct Shared {
-    life: TaskGroup,
+    task_group: TaskGroup,
     organisation: String,
     replica: Replica,
     submitter: Submitter,
@@ -126,16 +126,16 @@ pub enum NoListener {
 impl Listeners {
     /// Starts voting, including on events that were saved in `store` before a restart. Must be called within a runtime.
     pub fn start(
-        life: &TaskGroup,
+        task_group: &TaskGroup,
         organisation: &str,
         _client: Client,
         (replica, submitter, store): (&Replica, &Submitter, Store),
         types: Types,
     ) -> Result<Self, StoreError> {
         let types = Arc::new(types);
-        let events = Events::open(store.clone(), replica.clone(), Arc::clone(&types), life)?;
+        let events = Events::open(store.clone(), replica.clone(), Arc::clone(&types), task_group)?;
         let voter = Voter {
-            life: life.clone(),
+            task_group: task_group.clone(),
             organisation: organisation.to_owned(),
             replica: replica.clone(),
             submitter: submitter.clone(),
@@ -143,14 +143,14 @@ impl Listeners {
             events: events.clone(),
             in_flight: Arc::default(),
         };
-        life.spawn(voter.run());
+        task_group.spawn(voter.run());
         let (caught_up, has_caught_up) = watch::channel(false);
-        life.spawn(follow_gate(submitter.gate().clone(), caught_up));
+        task_group.spawn(follow_gate(submitter.gate().clone(), caught_up));
         let (ready, is_ready) = watch::channel(false);
         let own = organisation.to_owned();
-        life.spawn(follow_seat(replica.clone(), own, has_caught_up, ready));
+        task_group.spawn(follow_seat(replica.clone(), own, has_caught_up, ready));
         Ok(Self(Arc::new(Shared {
-            life: life.clone(),
+            task_group: task_group.clone(),
             organisation: organisation.to_owned(),
             replica: replica.clone(),
             submitter: submitter.clone(),
@@ -178,7 +178,9 @@ impl Listeners {
             return Err(NoListener::Running(name));
         }
         listeners.insert(name.clone(), told);
-        self.0.life.spawn(self.clone().keep(name, listener, settings));
+        self.0
+            .task_group
+            .spawn(self.clone().keep(name, listener, settings));
         Ok(())
     }
 

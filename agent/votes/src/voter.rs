@@ -126,7 +126,7 @@ pub fn decide(event: &Waiting, known: &EventState) -> Step {
 /// The loop of one organisation on one channel. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Voter {
-    pub(super) life: TaskGroup,
+    pub(super) task_group: TaskGroup,
     pub(super) organisation: String,
     pub(super) replica: Replica,
     pub(super) submitter: Submitter,
@@ -247,7 +247,7 @@ impl Voter {
         let in_flight = ids.iter().map(|id| (id.clone(), is_back));
         self.in_flight.lock().extend(in_flight);
         let (voter, message) = (self.clone(), ResolutionMessage { kind: Some(kind) });
-        self.life.spawn(async move {
+        self.task_group.spawn(async move {
             let hash = Sha256::digest(message.encode_to_vec());
             let key = [b"vote/", &hash[..]].concat();
             match voter.submitter.submit(&key, NAME, &message).await {

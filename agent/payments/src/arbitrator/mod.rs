@@ -228,10 +228,10 @@ impl ChainArbitrator {
         for id in self.0.extensions.on_record(parts)? {
             // Swap channels start later, once both of their ledgers are running.
             if !crate::swaps::has_record(&parts.store, &id, parts.key.account())? {
-                self.oversee(id);
+                self.supervise(id);
             }
         }
-        self.oversee_all();
+        self.supervise_all();
         parts.life.spawn(self.clone().follow(opened));
         Ok(())
     }
@@ -239,21 +239,21 @@ impl ChainArbitrator {
     /// Adds payment channels that are opened later.
     async fn follow(self, mut opened: watch::Receiver<u64>) {
         while opened.changed().await.is_ok() {
-            self.oversee_all();
+            self.supervise_all();
         }
     }
 
     /// Adds all payment channels of the member.
-    fn oversee_all(&self) {
+    fn supervise_all(&self) {
         let ids: BTreeSet<_> = self.0.parts.payments.ids().into_iter().collect();
         let is_left = |id: &Id, handle: &mut Option<Handle>| handle.is_some() || ids.contains(id);
         self.0.channels.lock().retain(is_left);
         for id in ids {
-            self.oversee(id);
+            self.supervise(id);
         }
     }
 
-    fn oversee(&self, id: Id) {
+    fn supervise(&self, id: Id) {
         let mut channels = self.0.channels.lock();
         if channels.contains_key(&id) {
             return;
@@ -264,7 +264,7 @@ impl ChainArbitrator {
     }
 
     /// Supervises this ordering channel's half of a swap channel until it is resolved.
-    pub(crate) async fn oversee_swap(&self, swap: Box<dyn SwapHalf>) {
+    pub(crate) async fn supervise_swap(&self, swap: Box<dyn SwapHalf>) {
         let id = swap.status().agreement.id().clone();
         let (arbitrator, handle) = self.new_task(&id, true);
         self.0.channels.lock().insert(id.clone(), Some(handle));
@@ -377,7 +377,7 @@ impl ChainArbitrator {
 
     fn find<T>(&self, id: &Id, get: impl FnOnce(&Handle) -> T) -> Result<T, ArbError> {
         if self.0.parts.payments.family(id).is_some() {
-            self.oversee(id.clone()); // it may have just been opened
+            self.supervise(id.clone()); // it may have just been opened
         }
         let channels = self.0.channels.lock();
         let handle = channels.get(id).and_then(Option::as_ref);

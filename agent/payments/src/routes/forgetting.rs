@@ -121,7 +121,7 @@ impl Payments {
     }
 
     /// Removes old entries at each beat.
-    pub(crate) async fn keep_forgetting(self) {
+    pub(crate) async fn run_cleanup(self) {
         if let Err(error) = self.index_old_receipts().await {
             tracing::warn!("cannot index old receipts, retrying at the next start: {error}");
         }

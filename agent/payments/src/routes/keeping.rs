@@ -125,7 +125,7 @@ impl Payments {
         let preimage = events.first().and_then(|(_, event)| read_revealed(&event.data));
         if let Some(preimage) = preimage {
             let payments = self.clone();
-            self.0.life.spawn(async move {
+            self.0.task_group.spawn(async move {
                 if let Err(error) = payments.learn(preimage).await {
                     tracing::error!("{error}");
                 }
@@ -161,9 +161,9 @@ impl Payments {
             return;
         }
         let payments = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             let does_more = matches!(next, LockAction::PassOn | LockAction::Accept);
-            let carried_out = payments.carry_out(next, &hash, &id, &place).await;
+            let carried_out = payments.execute(next, &hash, &id, &place).await;
             if let Err(error) = &carried_out {
                 let (lock, channel) = (hex::encode(hash), hex::encode(&id));
                 tracing::info!("retrying lock {lock} in payment channel {channel}: {error}");
@@ -176,7 +176,7 @@ impl Payments {
         });
     }
 
-    async fn carry_out(
+    async fn execute(
         &self,
         next: LockAction,
         hash: &Hash,
@@ -198,7 +198,7 @@ impl Payments {
                 self.0
                     .locks
                     .note_return(hash, "the next hop cancelled the payment");
-                match timeout(RESPONSE_TIMEOUT, self.pass_on(hash, &place.lock)).await {
+                match timeout(RESPONSE_TIMEOUT, self.forward_lock(hash, &place.lock)).await {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => self.0.locks.note_return(hash, &error.to_string()),
                     // After the incoming lock is cancelled, no lock to the next hop is signed.
@@ -223,7 +223,7 @@ impl Payments {
     }
 
     /// Forwards a payment to the next hop.
-    async fn pass_on(&self, hash: &Hash, lock: &LockStatus) -> Result<(), PaymentError> {
+    async fn forward_lock(&self, hash: &Hash, lock: &LockStatus) -> Result<(), PaymentError> {
         let terms = &self.0.terms;
         let most = terms.forward.get(&lock.asset).copied().unwrap_or(0);
         if lock.amount > most {

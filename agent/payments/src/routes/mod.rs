@@ -112,7 +112,7 @@ impl Payments {
             let route: Vec<String> = route.iter().cloned().chain([invoice.payee.to_string()]).collect();
             let (payments, invoice) = (self.clone(), invoice.clone());
             // The payment continues if the caller is dropped.
-            self.0.life.spawn(async move {
+            self.0.task_group.spawn(async move {
                 match payments.begin_route(&route, &invoice).await {
                     Ok(()) => payments.0.locks.has_paid(&invoice.hash),
                     Err(error) => payments.0.locks.tell_payers(&invoice.hash, &Err(error)),

@@ -105,7 +105,7 @@ mod tests {
         }
     }
 
-    fn is_given_back(next: &LockAction) -> bool {
+    fn is_refund(next: &LockAction) -> bool {
         matches!(next, LockAction::GiveBack(_))
     }
 
@@ -120,14 +120,11 @@ mod tests {
             LockAction::Accept
         );
         for facts in [invoice("eur", 6), invoice("usd", 5), facts(10)] {
-            assert!(
-                is_given_back(&LockAction::of(&lock(14, &[]), &facts)),
-                "{facts:?}"
-            );
+            assert!(is_refund(&LockAction::of(&lock(14, &[]), &facts)), "{facts:?}");
         }
         let too_late = LockAction::of(&lock(13, &[]), &invoice("eur", 5));
         assert!(
-            is_given_back(&too_late),
+            is_refund(&too_late),
             "the preimage may come too late into a block"
         );
     }
@@ -148,13 +145,13 @@ mod tests {
             LockAction::Wait,
             "the preimage was revealed in time"
         );
-        assert!(is_given_back(&LockAction::of(&lock, &passed_on(50, None))));
+        assert!(is_refund(&LockAction::of(&lock, &passed_on(50, None))));
         let known = Facts {
             is_known: true,
             ..passed_on(55, None)
         };
         assert_eq!(LockAction::of(&lock, &known), LockAction::Settle);
-        assert!(is_given_back(&LockAction::of(&lock, &Facts { now: 60, ..known })));
+        assert!(is_refund(&LockAction::of(&lock, &Facts { now: 60, ..known })));
         let half = LockStatus {
             is_everywhere: false,
             ..lock

@@ -169,7 +169,7 @@ impl Locks {
                 let _ = payer.send(outcome.clone()); // a caller that stopped waiting can fetch the receipt later
             }
         }
-        registry.tidy(hash);
+        registry.remove_if_unused(hash);
     }
 
     /// Stores why a forwarded payment has failed.
@@ -248,7 +248,7 @@ impl Registry {
                 if let Some(entry) = self.hashes.get_mut(&hash) {
                     entry.places.remove(id);
                 }
-                self.tidy(&hash);
+                self.remove_if_unused(&hash);
             }
         }
         if !locks.is_empty() {
@@ -278,7 +278,7 @@ impl Registry {
     }
 
     /// Removes a hash without locks and payers.
-    fn tidy(&mut self, hash: &Hash) {
+    fn remove_if_unused(&mut self, hash: &Hash) {
         if let Found::Occupied(entry) = self.hashes.entry(*hash)
             && entry.get().places.is_empty()
             && entry.get().payers.is_empty()

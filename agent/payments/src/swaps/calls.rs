@@ -162,7 +162,7 @@ impl Swaps {
         work: impl Future<Output = Result<T, SwapError>> + Send + 'static,
     ) -> Result<T, SwapError> {
         let (answer, answered) = oneshot::channel();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             let _ = answer.send(work.await);
         });
         answered.await.map_err(|_| SwapError::Stopping)?

@@ -37,7 +37,7 @@ impl Swaps {
             entry,
             place,
         };
-        arbitrator.oversee_swap(Box::new(half)).await;
+        arbitrator.supervise_swap(Box::new(half)).await;
         self.change_or_log(agreement.id(), |entry| entry.is_resolved[place] = true)
             .await;
     }

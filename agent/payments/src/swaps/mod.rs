@@ -123,7 +123,7 @@ pub struct Swaps(Arc<Shared>);
 type GuardedId = (Id, Option<Account>);
 
 struct Shared {
-    life: TaskGroup,
+    task_group: TaskGroup,
     key: AccountKey,
     ledgers: Vec<SwapLedger>,
     own: Mutex<BTreeMap<Id, watch::Sender<Entry>>>,
@@ -164,7 +164,7 @@ impl Swaps {
     /// stop with those of the first member. Must be called within a runtime, once per member.
     pub fn start(ledgers: Vec<SwapLedger>) -> Result<Self, SwapError> {
         let first = &ledgers.first().ok_or(SwapError::Members)?.payments.0;
-        let (life, key) = (first.life.clone(), first.key.clone());
+        let (task_group, key) = (first.task_group.clone(), first.key.clone());
         let (inbox, receiver) = mpsc::channel(INBOX_MAX);
         for ledger in &ledgers {
             let member = &ledger.payments.0;
@@ -173,7 +173,7 @@ impl Swaps {
             }
         }
         let swaps = Self(Arc::new(Shared {
-            life: life.clone(),
+            task_group: task_group.clone(),
             key,
             ledgers,
             own: Mutex::default(),
@@ -186,9 +186,9 @@ impl Swaps {
             changed: watch::Sender::new(()),
         }));
         swaps.load()?;
-        life.spawn(swaps.clone().watch());
-        life.spawn(swaps.clone().hear(receiver));
-        life.spawn(swaps.clone().negotiate());
+        task_group.spawn(swaps.clone().watch());
+        task_group.spawn(swaps.clone().receive(receiver));
+        task_group.spawn(swaps.clone().negotiate());
         Ok(swaps)
     }
 

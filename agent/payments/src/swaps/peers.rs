@@ -109,7 +109,7 @@ impl SwapLedger {
 }
 
 impl Swaps {
-    pub(super) async fn hear(self, mut inbox: mpsc::Receiver<RoutedMessage>) {
+    pub(super) async fn receive(self, mut inbox: mpsc::Receiver<RoutedMessage>) {
         while let Some((tag, from, bytes)) = inbox.recv().await {
             let SwapMessage { id, kind } = SwapMessage::decode(bytes).unwrap_or_default();
             if let (Some(ledger), Some(kind)) = (self.ledger(&tag), kind)

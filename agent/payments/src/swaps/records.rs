@@ -87,7 +87,9 @@ impl Swaps {
         let (sender, entry) = watch::channel(Entry::new(channel));
         self.0.own.lock().insert(id, sender);
         for place in 0..2 {
-            self.0.life.spawn(self.clone().arbitrate(entry.clone(), place));
+            self.0
+                .task_group
+                .spawn(self.clone().arbitrate(entry.clone(), place));
         }
         self.0.changed.send_replace(());
     }

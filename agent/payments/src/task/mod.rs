@@ -232,7 +232,7 @@ impl ChannelTask {
             match command {
                 Command::Request(request) => self.request(*request),
                 Command::PeerMessage(message) => match &admitted {
-                    Some(admitted) => effects.steps.add(self.hear(*message, context, admitted)),
+                    Some(admitted) => effects.steps.add(self.receive(*message, context, admitted)),
                     None => self.defer(message),
                 },
                 Command::Connected => {
@@ -261,7 +261,7 @@ impl ChannelTask {
         effects
     }
 
-    fn hear(&mut self, message: PeerMessage, context: &PairContext, _admitted: &Admitted) -> Steps {
+    fn receive(&mut self, message: PeerMessage, context: &PairContext, _admitted: &Admitted) -> Steps {
         let PeerMessage { sub, kind } = message;
         if matches!(&kind, Kind::Refuse(refuse) if refuse.refused.is_empty()) {
             self.rests_until = Some(Instant::now() + RETRY_PAUSE);
@@ -438,7 +438,7 @@ impl ChannelTask {
         }
         if self.pair.complete().r#final && !std::mem::replace(&mut self.is_shown, true) {
             self.payments
-                .show_final(self.id.clone(), self.pair.record().clone());
+                .submit_final_state(self.id.clone(), self.pair.record().clone());
         }
         if let Some(current) = effects.removal {
             let subs: Vec<_> = self.pair.subs().cloned().collect();

@@ -43,7 +43,7 @@ async fn listener() -> (TcpListener, String) {
 async fn repeatedly_restarting_partner_is_redialled_promptly() {
     let (listener, address) = listener().await;
     let life = TaskGroup::default();
-    let (links, _heard) = member(&life, 1);
+    let (links, _events) = member(&life, 1);
     let _partner = links.keep(&address).unwrap();
     let meetings = async {
         for _ in 0..8 {
@@ -63,7 +63,7 @@ async fn members_dialling_each_other_keep_one_connection() {
         Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
     let life = TaskGroup::default();
     let (alice, mut peer_events) = member(&life, 1);
-    let (bob, _heard_by_bob) = member(&life, 2);
+    let (bob, _bob_events) = member(&life, 2);
     let (alices, to_alice) = listener().await;
     let (bobs, to_bob) = listener().await;
     alice.listen(alices, &nobody).unwrap();

@@ -321,11 +321,11 @@ impl Shared {
 
     /// Chooses suppliers at random, skipping recently failed ones if there are others.
     fn choose_suppliers(&self) -> Result<Vec<Arc<Supplier>>, ChannelError> {
-        let unwilling = self.unwilling();
+        let unavailable_suppliers = self.unavailable_suppliers();
         let mut allowed = self.offering()?;
         allowed.retain(|supplier| {
             let is_there = supplier.base().is_some() && !supplier.is_lost() && !supplier.is_left();
-            supplier.is_trusted() && is_there && !unwilling.contains(&supplier.account)
+            supplier.is_trusted() && is_there && !unavailable_suppliers.contains(&supplier.account)
         });
         let is_paused = |supplier: &Arc<Supplier>| supplier.weight().is_none();
         let (resting, well): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_paused);
@@ -337,7 +337,7 @@ impl Shared {
 
     /// Returns the suppliers that accept no requests in an open session. Another session with them would only reserve
     /// more funds.
-    fn unwilling(&self) -> BTreeSet<Account> {
+    fn unavailable_suppliers(&self) -> BTreeSet<Account> {
         let lanes = self.lasting_lanes().into_iter();
         let idle = lanes.filter(|lane| lane.is_idle());
         idle.map(|lane| lane.supplier.account).collect()

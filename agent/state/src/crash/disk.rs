@@ -159,14 +159,14 @@ fn write_part(content: &mut [u8], at: usize, bytes: &[u8], random: &mut StdRng) 
     for (sector, part) in bytes.chunks(SECTOR_BYTES).enumerate() {
         let begin = at + sector * SECTOR_BYTES;
         if random.random_bool(chance)
-            && let Some(place) = content.get_mut(begin..begin + part.len())
+            && let Some(to_index) = content.get_mut(begin..begin + part.len())
         {
-            place.copy_from_slice(part);
+            to_index.copy_from_slice(part);
         }
     }
 }
 
-fn place(offset: u64) -> usize {
+fn to_index(offset: u64) -> usize {
     usize::try_from(offset).expect("the offset fits in usize")
 }
 
@@ -180,7 +180,7 @@ impl StorageBackend for Disk {
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let state = self.0.lock();
         state.check_power()?;
-        let from = place(offset);
+        let from = to_index(offset);
         let found = state.content.get(from..from + out.len());
         let found = found.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
         out.copy_from_slice(found);
@@ -188,7 +188,7 @@ impl StorageBackend for Disk {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        self.0.lock().change(Change::Length(place(len)))
+        self.0.lock().change(Change::Length(to_index(len)))
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
@@ -196,7 +196,7 @@ impl StorageBackend for Disk {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        let (at, bytes) = (place(offset), data.to_vec());
+        let (at, bytes) = (to_index(offset), data.to_vec());
         self.0.lock().change(Change::Write { at, bytes })
     }
 }

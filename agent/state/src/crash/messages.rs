@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// The part of an agent that sends messages.
 struct Agent {
-    life: TaskGroup,
+    task_group: TaskGroup,
     submitter: Submitter,
 }
 
@@ -42,12 +42,15 @@ impl Agent {
     }
 
     fn start_as(client: Client, own: &Store) -> Self {
-        let life = TaskGroup::default();
+        let task_group = TaskGroup::default();
         let state = Store::on(InMemoryBackend::new(), Path::new("state")).unwrap();
         let rules = Rules::default();
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica, own.clone(), life.clone()).unwrap();
-        Self { life, submitter }
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+        let submitter = Submitter::start(client, replica, own.clone(), task_group.clone()).unwrap();
+        Self {
+            task_group,
+            submitter,
+        }
     }
 
     /// Submits the messages in sequence, until all are sent or the disk fails.
@@ -118,7 +121,7 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
     }
     let agent = Agent::start(address, &own);
     agent.submit_all(&orderer).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
     let steps = disk.steps() - begin;
 
     let own = open(&disk.survivor(steps));
@@ -139,7 +142,7 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
         "a pending message is not in any block"
     );
     assert_eq!(kept(&own), Vec::<Bytes>::new(), "no message is still pending");
-    agent.life.end().await;
+    agent.task_group.end().await;
     steps
 }
 
@@ -167,13 +170,13 @@ async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
     let own = open(&Disk::default());
     let agent = Agent::start(address, &own);
     agent.submit_all(&orderer).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
     assert_eq!(kept(&own).len(), MESSAGES);
     let (_orderer, address) = orderer.start_beside(Faults::default()).await;
     let agent = Agent::start_as(client_of("bank", &[address]), &own);
     let done = timeout(TIMEOUT, agent.wait_until_all_are_in_a_block()).await;
     done.expect("the messages complete");
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 /// The agent has not read any block yet, so the channel's rules version is unknown to it.
@@ -190,5 +193,5 @@ async fn a_message_that_was_signed_for_older_rules_is_signed_anew() {
         .await
         .expect("the message is included in a block");
     assert_eq!(code.unwrap(), Code::Ok);
-    agent.life.end().await;
+    agent.task_group.end().await;
 }

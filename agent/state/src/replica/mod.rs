@@ -133,13 +133,13 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Resumes from the state in `store`, or starts from `genesis`, and follows the channel until `life` stops.
+    /// Resumes from the state in `store`, or starts from `genesis`, and follows the channel until `task_group` stops.
     pub fn start(
         client: Client,
         genesis: &SealedBlock,
         rules: Rules,
         store: Store,
-        life: &TaskGroup,
+        task_group: &TaskGroup,
     ) -> Result<Self, ReplicaError> {
         let own = client.signer().creator().clone();
         let keeper = BlockApplier::open(store.clone(), genesis, rules, own)?;
@@ -158,8 +158,8 @@ impl Replica {
             busy: None,
             is_stuck: false,
         };
-        life.spawn(follower.run());
-        gate.start(life);
+        task_group.spawn(follower.run());
+        gate.start(task_group);
         Ok(Self {
             store,
             channel: ChannelTag(*genesis.hash()),

@@ -133,9 +133,9 @@ async fn outdated_message_is_resigned_before_the_position_updates() {
     let write = Writes::from([(key, Some(left.encode_to_vec()))]);
     own.write(write).await.unwrap();
     let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
-    let (before, life) = (orderer.blocks().len(), TaskGroup::default());
+    let (before, task_group) = (orderer.blocks().len(), TaskGroup::default());
     let client = client_of("bank", &[address]);
-    let submitter = Submitter::start(client, replica, own, life.clone()).unwrap();
+    let submitter = Submitter::start(client, replica, own, task_group.clone()).unwrap();
     let is_sent = async {
         while orderer.blocks().len() == before {
             sleep(Duration::from_millis(1)).await;
@@ -143,7 +143,7 @@ async fn outdated_message_is_resigned_before_the_position_updates() {
     };
     timeout(TIMEOUT, is_sent).await.expect("the message is resent");
     assert_eq!(submitter.open().len(), 1);
-    life.end().await;
+    task_group.end().await;
     drop(position);
 }
 
@@ -203,9 +203,9 @@ async fn reader_fails_over_when_an_orderer_disconnects_or_withholds() {
     for faults in [breaks_off, withholds] {
         let (first, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, blocks.clone()).await;
         let (_second, other) = first.start_beside(Faults::default()).await;
-        let (store, life) = (open(&Disk::default()), TaskGroup::default());
+        let (store, task_group) = (open(&Disk::default()), TaskGroup::default());
         let (client, rules) = (client(&[address, other]), Rules::default());
-        let replica = Replica::start(client, &MATERIAL.genesis, rules, store.clone(), &life).unwrap();
+        let replica = Replica::start(client, &MATERIAL.genesis, rules, store.clone(), &task_group).unwrap();
         let mut position = replica.position();
         let is_there = position.wait_for(|position| position.height == blocks.len() as u64);
         let is_there = timeout(TIMEOUT, is_there)
@@ -214,7 +214,7 @@ async fn reader_fails_over_when_an_orderer_disconnects_or_withholds() {
             .is_ok();
         assert!(is_there, "the replica has ended");
         assert_eq!(tip(&store), tip(&expected));
-        life.end().await;
+        task_group.end().await;
     }
 }
 
@@ -223,9 +223,9 @@ async fn reader_leaves_an_orderer_whose_blocks_only_trickle() {
     const BACKLOG: u64 = 1000;
     let start = || FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, vec![MATERIAL.genesis.clone()]);
     let ((slow, first), (fast, second)) = (start().await, start().await);
-    let (store, life) = (open(&Disk::default()), TaskGroup::default());
+    let (store, task_group) = (open(&Disk::default()), TaskGroup::default());
     // Often enough that the stream is never silent.
-    life.spawn(async move {
+    task_group.spawn(async move {
         loop {
             slow.append(Vec::new());
             sleep(Duration::from_millis(50)).await;
@@ -233,11 +233,11 @@ async fn reader_leaves_an_orderer_whose_blocks_only_trickle() {
     });
     (0..BACKLOG).for_each(|_| fast.append(Vec::new()));
     let client = client(&[first, second]);
-    let replica = Replica::start(client, &MATERIAL.genesis, Rules::default(), store, &life).unwrap();
+    let replica = Replica::start(client, &MATERIAL.genesis, Rules::default(), store, &task_group).unwrap();
     let mut position = replica.position();
     let caught_up = timeout(TIMEOUT, position.wait_for(|position| position.height > BACKLOG));
     drop(caught_up.await.expect("the reader switches orderers").unwrap());
-    life.end().await;
+    task_group.end().await;
 }
 
 #[tokio::test]
@@ -250,17 +250,24 @@ async fn gate_opens_although_one_orderer_drops_messages_and_hides_blocks() {
     let (_byzantine, first) = FakeOrderer::start_with_blocks(hides, CHANNEL, blocks.clone()).await;
     let (honest, second) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
     let (_, third) = honest.start_beside(Faults::default()).await;
-    let (client, life) = (client(&[first, second, third]), TaskGroup::default());
+    let (client, task_group) = (client(&[first, second, third]), TaskGroup::default());
     let [state, own] = [(); 2].map(|()| open(&Disk::default()));
-    let replica = Replica::start(client.clone(), &MATERIAL.genesis, Rules::default(), state, &life).unwrap();
+    let replica = Replica::start(
+        client.clone(),
+        &MATERIAL.genesis,
+        Rules::default(),
+        state,
+        &task_group,
+    )
+    .unwrap();
     timeout(TIMEOUT, replica.catch_up(&client))
         .await
         .expect("the replica catches up");
-    let submitter = Submitter::start(client, replica, own, life.clone()).unwrap();
+    let submitter = Submitter::start(client, replica, own, task_group.clone()).unwrap();
     timeout(TIMEOUT, submitter.gate().opened())
         .await
         .expect("the probe returns");
-    life.end().await;
+    task_group.end().await;
 }
 
 #[tokio::test]

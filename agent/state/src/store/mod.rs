@@ -127,7 +127,7 @@ impl Store {
         let database = database.map_err(|error| {
             failed(match error {
                 DatabaseError::DatabaseAlreadyOpen => IN_USE.to_owned(),
-                error if is_damage(&error) => format!("{error}; the file is corrupt: {REPAIR}"),
+                error if is_corruption(&error) => format!("{error}; the file is corrupt: {REPAIR}"),
                 error => error.to_string(),
             })
         })?;
@@ -260,7 +260,7 @@ impl Source for View {
     }
 }
 
-fn is_damage(error: &DatabaseError) -> bool {
+fn is_corruption(error: &DatabaseError) -> bool {
     use std::io::ErrorKind::{InvalidData, UnexpectedEof};
     match error {
         DatabaseError::Storage(StorageError::Corrupted(_)) => true,

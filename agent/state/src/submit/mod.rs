@@ -42,7 +42,7 @@ pub struct Submitter(Arc<Shared>);
 
 struct Shared {
     client: Client,
-    life: TaskGroup,
+    task_group: TaskGroup,
     replica: Replica,
     store: Store,
     /// Pending messages, by key.
@@ -110,11 +110,11 @@ impl Submitter {
         client: Client,
         replica: Replica,
         store: Store,
-        life: TaskGroup,
+        task_group: TaskGroup,
     ) -> Result<Self, StoreError> {
         let submitter = Self(Arc::new(Shared {
             client,
-            life,
+            task_group,
             replica,
             store,
             open: Mutex::default(),
@@ -154,7 +154,7 @@ impl Submitter {
     /// Returns the replica's freshness gate. After the first call, this submitter sends the gate's probes.
     pub fn gate(&self) -> &Gate {
         let gate = self.0.replica.gate();
-        let start = || self.0.life.spawn(gate.clone().probe(self.clone()));
+        let start = || self.0.task_group.spawn(gate.clone().probe(self.clone()));
         self.0.probes.call_once(start);
         gate
     }
@@ -311,7 +311,7 @@ impl Submitter {
         };
         open.insert(key.clone(), entry);
         let submitter = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             let sending = async {
                 if is_recorded && !was_sent {
                     submitter.write(&key, &submission).await?;

@@ -43,16 +43,20 @@ fn waiting_store(disk: &Disk) -> Store {
 struct Bank {
     submitter: Submitter,
     own: Store,
-    life: TaskGroup,
+    task_group: TaskGroup,
 }
 
 impl Bank {
     fn start(orderer: SocketAddr, own: Store) -> Self {
-        let (life, client) = (TaskGroup::default(), client_of("bank", &[orderer]));
+        let (task_group, client) = (TaskGroup::default(), client_of("bank", &[orderer]));
         let (state, rules) = (open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica, own.clone(), life.clone()).unwrap();
-        Self { submitter, own, life }
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+        let submitter = Submitter::start(client, replica, own.clone(), task_group.clone()).unwrap();
+        Self {
+            submitter,
+            own,
+            task_group,
+        }
     }
 
     async fn follows(&self, chain: &Chain) {
@@ -110,7 +114,7 @@ async fn earlier_copy_counts_if_ordered_after_a_later_refusal() {
         .expect("the submission completes")
         .unwrap();
     assert_eq!(code.unwrap(), Code::Ok);
-    bank.life.end().await;
+    bank.task_group.end().await;
 }
 
 /// Orderers reject an expired certificate until it is replaced. Otherwise the message and all later ones would wait
@@ -150,7 +154,7 @@ async fn repeatedly_refused_message_is_signed_with_a_new_certificate() {
         Some(&last.tx_id),
         "it may be in a block"
     );
-    bank.life.end().await;
+    bank.task_group.end().await;
 }
 
 #[tokio::test]
@@ -163,7 +167,7 @@ async fn unsent_message_can_be_withdrawn() {
     assert!(bank.submitter.take_back(KEY).await);
     assert_eq!(bank.record(), None, "a restart would send it");
     issued.await.unwrap().unwrap_err();
-    bank.life.end().await;
+    bank.task_group.end().await;
 
     let faults = Faults {
         lose: Some(0),
@@ -175,7 +179,7 @@ async fn unsent_message_can_be_withdrawn() {
     let _issued = bank.submit();
     bank.until(|open| open.may_be_ordered).await;
     assert!(!bank.submitter.take_back(KEY).await, "it can come into a block");
-    bank.life.end().await;
+    bank.task_group.end().await;
 }
 
 /// A guard's response to an old state must not wait for free disk space.
@@ -200,7 +204,7 @@ async fn unrecorded_message_is_sent_while_the_disk_is_full() {
         "the other one waits"
     );
     recorded.abort();
-    bank.life.end().await;
+    bank.task_group.end().await;
 }
 
 /// Otherwise the message would be invisible to its sender, and the next start would execute it.
@@ -223,5 +227,5 @@ async fn message_waiting_for_the_disk_is_listed_and_withdrawable() {
         .expect("the disk has free space again");
     assert_eq!(bank.record(), None);
     assert_eq!(orderer.blocks().len() as u64, chain.height);
-    bank.life.end().await;
+    bank.task_group.end().await;
 }

@@ -50,7 +50,7 @@ async fn play(cut: Option<u64>) -> u64 {
     let agent = channel.restart(agent).await;
     until(|| kept.iter().all(|event| agent.is_done(KV_SET, event))).await;
     until(|| agent.listeners.waiting() == 0).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
     steps
 }
 

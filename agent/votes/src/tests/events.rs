@@ -35,7 +35,7 @@ async fn event_is_stored_once_until_decided() {
         .await
         .unwrap();
     assert_eq!(agent.listeners.waiting(), 0, "the event is already decided");
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -50,7 +50,7 @@ async fn invalid_event_is_rejected() {
     let bad = tell(KV_SET, &[0xff]).await;
     assert!(matches!(bad, Err(EventError::BadBody(_))), "{bad:?}");
     assert_eq!(agent.listeners.waiting(), 0);
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -93,7 +93,7 @@ async fn listener_values_are_isolated_and_persistent() {
         Some(&b"2"[..])
     );
     assert_eq!(two.store.get(b"7").await.unwrap(), None);
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[test]

@@ -93,7 +93,7 @@ async fn listener_runs_only_while_organisation_is_voter() {
         until(|| agent.state("seat") == ListenerState::Waiting).await;
         sequence += 2;
     }
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 /// Meanwhile the channel rejects the listener's messages, such as its signature for a payment, and the listener might
@@ -114,7 +114,7 @@ async fn listener_pauses_while_setup_disables_voting() {
         .expect("the listener should be cancelled");
     channel.set_voters(3, &voters);
     drop(calls.called().await);
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -124,7 +124,7 @@ async fn no_listener_runs_until_agent_catches_up() {
     let (caught_up, has_caught_up) = watch::channel(false);
     let (ready, mut is_ready) = watch::channel(false);
     let seat = follow_seat(agent.replica.clone(), "bank".to_owned(), has_caught_up, ready);
-    agent.life.spawn(seat);
+    agent.task_group.spawn(seat);
     channel.orderer.append(Vec::new());
     let position = agent.replica.position();
     until(|| position.borrow().height > 3).await;
@@ -138,7 +138,7 @@ async fn no_listener_runs_until_agent_catches_up() {
                 .expect("the readiness change should be reported"),
         );
     }
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -166,6 +166,6 @@ async fn finished_failed_or_panicked_listener_leaves_others_running() {
     drop((failed, panicked));
     let is_told = || matches!(agent.state("fails"), ListenerState::Failed { times: 2, .. });
     until(is_told).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
     assert!(other.ct.is_cancelled(), "the agent has stopped");
 }

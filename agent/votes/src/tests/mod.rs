@@ -86,22 +86,23 @@ impl Channel {
 
     /// Starts an agent and waits until it has read the voters.
     async fn agent(&self, organisation: &'static str, disk: Disk) -> Agent {
-        let (life, client, own) = (
+        let (task_group, client, own) = (
             TaskGroup::default(),
             client_of(organisation, &[self.address]),
             open(&disk),
         );
         let (state, rules) = (open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client.clone(), replica.clone(), own.clone(), life.clone()).unwrap();
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+        let submitter =
+            Submitter::start(client.clone(), replica.clone(), own.clone(), task_group.clone()).unwrap();
         let parts = (&replica, &submitter, own);
-        let listeners = Listeners::start(&life, organisation, client, parts, Types::default()).unwrap();
+        let listeners = Listeners::start(&task_group, organisation, client, parts, Types::default()).unwrap();
         let position = replica.position();
         until(|| position.borrow().height > 2).await;
         Agent {
             organisation,
             disk,
-            life,
+            task_group,
             replica,
             submitter,
             listeners,
@@ -110,7 +111,7 @@ impl Channel {
 
     /// Restarts an agent from the data that survived on its disk.
     async fn restart(&self, agent: Agent) -> Agent {
-        agent.life.end().await;
+        agent.task_group.end().await;
         self.agent(agent.organisation, agent.disk.survivor(1)).await
     }
 }
@@ -118,7 +119,7 @@ impl Channel {
 struct Agent {
     organisation: &'static str,
     disk: Disk,
-    life: TaskGroup,
+    task_group: TaskGroup,
     replica: Replica,
     submitter: Submitter,
     listeners: Listeners,

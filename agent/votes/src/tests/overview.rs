@@ -43,7 +43,7 @@ async fn prefix_search_lists_cast_and_missing_votes() {
     for digits in ["x", "0x", &format!("{id}00"), "ü"] {
         assert!(find(digits).is_empty(), "{digits}");
     }
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -61,5 +61,5 @@ async fn failed_resolution_is_listed_with_reason() {
         _ => false,
     };
     until(|| agent.listeners.find("", 9).unwrap().iter().any(has_failed)).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
 }

@@ -34,7 +34,7 @@ async fn waiting_events_wake_an_idle_channel_after_a_restart() {
     channel.other_orderer(Faults::default()).await;
     let agent = channel.restart(agent).await;
     until(|| agent.is_done(KV_SET, &price)).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn new_voter_votes_without_block_since_setup() {
     let setup = Channel::setup(&channel.chain, 2, &[("bank", 1)]);
     channel.orderer.append(vec![channel.chain.signed_setup(&setup)]);
     until(|| agent.is_done(KV_SET, &price)).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -63,7 +63,7 @@ async fn vote_lost_by_orderer_is_resent() {
     tell(&agent, &price).await;
     until(|| agent.is_done(KV_SET, &price)).await;
     until(|| agent.listeners.waiting() == 0).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn reinstated_voter_votes_again_on_pending_events() {
     channel.set_voters(3, &both);
     until(|| agent.cast(KV_SET, &price).term == 2).await;
     assert!(!agent.cast(KV_SET, &price).is_taken_back);
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -94,7 +94,7 @@ async fn retracted_event_can_be_reported_again() {
         until(|| agent.cast(KV_SET, &price).is_taken_back).await;
         until(|| agent.listeners.waiting() == 0).await;
     }
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn votes_and_other_messages_do_not_interfere() {
         assert_eq!(code.unwrap(), Code::Ok);
         until(|| agent.is_done(KV_SET, &price)).await;
     }
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 /// Checks that all events reported during an orderer outage are decided afterwards.
@@ -138,7 +138,7 @@ async fn wait_out_an_outage(count: u64) {
     let agent = channel.restart(agent).await;
     until(|| agent.listeners.waiting() == 0).await;
     assert!((0..count).all(|number| agent.is_done(KV_SET, &event(number))));
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,6 +173,6 @@ async fn four_voters_decide_twenty_thousand_events() {
     let rate = u128::from(EVENTS) * 1000 / millis;
     println!("{rate} events per second");
     for agent in agents {
-        agent.life.end().await;
+        agent.task_group.end().await;
     }
 }

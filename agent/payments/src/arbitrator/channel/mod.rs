@@ -156,7 +156,7 @@ impl ChannelArbitrator {
         loop {
             let alarm = self.shared.clock.listen(&self.id, None);
             // Boxed to save memory, because thousands of these tasks are idle.
-            let rest = match Box::pin(self.go_on()).await {
+            let rest = match Box::pin(self.advance()).await {
                 Ok(rest) => rest,
                 Err(error) => {
                     self.warn(&error);
@@ -212,7 +212,7 @@ impl ChannelArbitrator {
     }
 
     /// Runs the state machine until it is stable. Returns `None` if the payment channel is resolved.
-    async fn go_on(&mut self) -> Result<Option<WaitFor>, ArbError> {
+    async fn advance(&mut self) -> Result<Option<WaitFor>, ArbError> {
         loop {
             let seen = self.findings()?;
             self.report_close(&seen)?;

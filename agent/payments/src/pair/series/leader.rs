@@ -244,7 +244,7 @@ impl Series {
             version: refuse.version + 1,
             ..self.complete.clone()
         };
-        self.pass_over(&refuse.refused);
+        self.skip_refused(&refuse.refused);
         self.record.void = Some(self.half_signed(&void, Vec::new()));
         Step {
             is_changed: true,
@@ -254,7 +254,7 @@ impl Series {
     }
 
     /// Marks requests that the follower has refused.
-    fn pass_over(&mut self, refused: &[Request]) {
+    fn skip_refused(&mut self, refused: &[Request]) {
         let in_half = self.record.half.iter_mut().flat_map(|half| &mut half.changes);
         let all = self.record.open.iter_mut().chain(&mut self.asked).chain(in_half);
         for request in all {

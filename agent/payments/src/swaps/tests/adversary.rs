@@ -44,7 +44,7 @@ impl Adversary {
         }
     }
 
-    pub(super) fn hear(&mut self, update: &Update) {
+    pub(super) fn receive(&mut self, update: &Update) {
         for signed in update.newest.iter().chain(&update.pending) {
             if self.states.iter().all(|known| known.body != signed.body) {
                 let complete = self.agreement.countersign(&self.key, STATE, signed.clone());

@@ -186,7 +186,7 @@ impl Episode {
         if !self.has(Fault::SignsBeforeTheGuardHasIt) {
             self.guard = self.member.watched();
         }
-        self.adversary.hear(&self.member.update());
+        self.adversary.receive(&self.member.update());
         let (member, views) = (&self.member, self.blurred(views));
         let mut duties = duties::of_member(member, &views);
         // The messages of the member's two arbitrators.

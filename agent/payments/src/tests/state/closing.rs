@@ -67,7 +67,7 @@ async fn close_succeeds_while_other_channels_guard_is_offline() {
         })),
         ..PairMessage::default()
     };
-    bob.hear(&carol(), message).await;
+    bob.receive(&carol(), message).await;
     let waits = async {
         let has_preimage = |kept: Watched| !kept.preimages.is_empty();
         while !bob.guard.kept(&from_alice.id()).await.is_some_and(has_preimage) {
@@ -129,13 +129,13 @@ async fn repeated_refusals_trigger_one_close_request() {
         kind: Some(pair_message::Kind::Refuse(refuse)),
         ..PairMessage::default()
     };
-    bob.hear(&alice(), message.clone()).await;
+    bob.receive(&alice(), message.clone()).await;
     let asked = timeout(TIMEOUT, wanted.recv())
         .await
         .expect("a close should be requested");
     assert_eq!(asked.unwrap().0, id);
     tokio::time::pause();
-    bob.hear(&alice(), message).await;
+    bob.receive(&alice(), message).await;
     assert!(is_quiet(&mut wanted).await);
     bob.life.end().await;
 }

@@ -52,7 +52,7 @@ async fn answer(until_beat: u64) -> Change {
         expiry: 100,
         ..AddLock::default()
     };
-    bob.hear(&alice(), first_state(&pair, Change::AddLock(Box::new(lock))))
+    bob.receive(&alice(), first_state(&pair, Change::AddLock(Box::new(lock))))
         .await;
     let wanted = || {
         let record = store.view().unwrap().get(&record_key(&id)).unwrap()?;

@@ -159,7 +159,7 @@ impl Bob {
         self.payments.0.store.write(write).await.unwrap();
     }
 
-    async fn hear(&self, from: &AccountKey, message: PairMessage) {
+    async fn receive(&self, from: &AccountKey, message: PairMessage) {
         let sent = PeerEvent::Said(from.account(), vec![message]);
         self.heard.send(sent).await.unwrap();
     }
@@ -258,7 +258,7 @@ async fn payment_is_received_only_after_channel_opens() {
     let (orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     let (id, mut received) = (pair.id(), bob.payments.received());
-    bob.hear(&alice(), payment(&pair, 5)).await;
+    bob.receive(&alice(), payment(&pair, 5)).await;
     until(|| bob.payments.newest(&id).unwrap().is_some()).await;
     assert!(bob.goes_on(&id).await);
     assert!(
@@ -284,12 +284,12 @@ async fn withdrawn_offer_is_removed() {
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     let decline = withdrawal(&pair);
-    bob.hear(&carol(), decline.clone()).await;
+    bob.receive(&carol(), decline.clone()).await;
     assert!(
         bob.goes_on(&pair.id()).await,
         "only the opener can withdraw the offer"
     );
-    bob.hear(&alice(), decline).await;
+    bob.receive(&alice(), decline).await;
     until(|| bob.payments.list().is_empty()).await;
     bob.life.end().await;
 }
@@ -306,7 +306,7 @@ async fn peer_messages_wait_until_open_channels_are_known() {
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, seen, &[(&pair, follower(&pair))]).await;
     let mut received = bob.payments.received();
-    bob.hear(&alice(), payment(&pair, 5)).await;
+    bob.receive(&alice(), payment(&pair, 5)).await;
     until(|| bob.payments.ids().is_empty()).await;
     assert!(received.try_recv().is_err(), "the payment should not be reported");
     bob.life.end().await;

@@ -33,12 +33,12 @@ async fn offer(member: &Bob, pair: &Pair) {
         kind: Some(pair_message::Kind::Offer(Box::new(offer))),
         ..PairMessage::default()
     };
-    member.hear(&pair.keys[0], message).await;
+    member.receive(&pair.keys[0], message).await;
 }
 
 /// Waits until Bob has checked all offers and stored those that he accepts.
 async fn validated(member: &Bob) {
-    member.hear(&alice(), PairMessage::default()).await; // an empty message, processed after the others
+    member.receive(&alice(), PairMessage::default()).await; // an empty message, processed after the others
     until(|| member.heard.capacity() == member.heard.max_capacity()).await;
     until(|| member.payments.0.accepting.lock().is_empty()).await;
 }
@@ -80,7 +80,7 @@ async fn withdrawn_offer_still_counts_towards_deposit_limit() {
         let pair = offered(&chain, alice(), amount, nonce);
         offer(&member, &pair).await;
         validated(&member).await;
-        member.hear(&alice(), withdrawal(&pair)).await;
+        member.receive(&alice(), withdrawal(&pair)).await;
         validated(&member).await;
         assert_eq!(member.goes_on(&pair.id()).await, amount > 0);
     }
@@ -114,7 +114,7 @@ async fn blocked_channel_does_not_delay_other_peers() {
     let known = [(&pair, follower(&pair))];
     let member = Bob::start_with(address, chain.sealed(), &known, vec![closing::away()]).await;
     for _ in 0..2000 {
-        member.hear(&alice(), payment(&pair, 5)).await;
+        member.receive(&alice(), payment(&pair, 5)).await;
     }
     validated(&member).await;
     member.life.end().await;
@@ -144,7 +144,7 @@ async fn no_payment_is_received_while_replica_is_stuck() {
     assert_eq!(position.borrow().height, known as u64 + 1);
 
     let mut received = member.payments.received();
-    member.hear(&alice(), payment(&pair, 5)).await;
+    member.receive(&alice(), payment(&pair, 5)).await;
     validated(&member).await;
     assert!(member.goes_on(&pair.id()).await);
     assert!(received.try_recv().is_err(), "the payment should not be reported");

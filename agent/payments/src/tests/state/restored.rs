@@ -170,13 +170,13 @@ async fn recall_is_answered_while_guard_is_offline() {
     let guards = vec![closing::away()];
     let bob = Bob::start_with(address, chain.sealed(), &[(&pair, follower(&pair))], guards).await;
     let mut sent = bob.payments.0.links.stand_in(alice().account());
-    bob.hear(&alice(), payment(&pair, 5)).await;
+    bob.receive(&alice(), payment(&pair, 5)).await;
     let recall = PairMessage {
         id: pair.id(),
         kind: Some(pair_message::Kind::Recall(Recall {})),
         ..PairMessage::default()
     };
-    bob.hear(&alice(), recall).await;
+    bob.receive(&alice(), recall).await;
     let answer = timeout(TIMEOUT, sent.recv()).await.expect("Bob should respond");
     let answer = answer.expect("the connection should stay open");
     assert!(

@@ -223,7 +223,7 @@ mod tests {
 
     /// A replica, and a guard that has state 10.
     struct Agent {
-        life: TaskGroup,
+        task_group: TaskGroup,
         replica: Replica,
         newest: Signed,
         states: StatesPub,
@@ -232,9 +232,11 @@ mod tests {
 
     impl Agent {
         async fn start(orderer: SocketAddr, rules: Rules, [state, own]: [Store; 2], pair: &Pair) -> Self {
-            let (life, client) = (TaskGroup::default(), client(&[orderer]));
-            let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-            let submitter = Submitter::start(client, replica.clone(), own.clone(), life.clone()).unwrap();
+            let (task_group, client) = (TaskGroup::default(), client(&[orderer]));
+            let replica =
+                Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+            let submitter =
+                Submitter::start(client, replica.clone(), own.clone(), task_group.clone()).unwrap();
             let (events, tag) = (Events::new(replica.clone()), *replica.channel());
             let watcher = Watcher::open(own, tag, "bank", events, submitter.clone()).unwrap();
             let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
@@ -247,9 +249,9 @@ mod tests {
                 .start_watching_ledger_channel(Ct::new(), first)
                 .await
                 .unwrap();
-            life.spawn(guard::run(watcher, replica.clone(), submitter, "bank"));
+            task_group.spawn(guard::run(watcher, replica.clone(), submitter, "bank"));
             Self {
-                life,
+                task_group,
                 replica,
                 newest,
                 states,
@@ -298,7 +300,7 @@ mod tests {
             channel?.dispute?.ledger
         };
         until(|| stands().is_some_and(|ledger| ledger.version == 10)).await;
-        agent.life.end().await;
+        agent.task_group.end().await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -317,7 +319,7 @@ mod tests {
         let agent = Agent::start(address, rules(), [store(), store()], &pair).await;
         agent.until_refuted(&orderer).await;
         assert!(agent.height() <= 2);
-        agent.life.end().await;
+        agent.task_group.end().await;
     }
 
     /// After the window the old state would win.
@@ -340,14 +342,14 @@ mod tests {
         // This write blocks on the disk, and must not delay the refutation.
         let states = agent.states.clone();
         agent
-            .life
+            .task_group
             .spawn(async move { drop(states.preimage(Ct::new(), [7; 32]).await) });
         let old = pair.state(3, 12, 8);
         let shown = pair.register(&mut chain, Some(Part::Leader), Some(&old), vec![]);
         assert_eq!(shown, Code::Ok);
         orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
         agent.until_refuted(&orderer).await;
-        agent.life.end().await;
+        agent.task_group.end().await;
     }
 
     #[test]

@@ -144,7 +144,9 @@ where
             }
         }
         let ended = match timeout(CONNECT_TIMEOUT, connect()).await {
-            Ok(Ok(stream)) => talk(stream, &mut calls, &mut open, (&mut backoff, &last_error)).await,
+            Ok(Ok(stream)) => {
+                run_connection(stream, &mut calls, &mut open, (&mut backoff, &last_error)).await
+            }
             Ok(Err(error)) => Err(error),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
@@ -164,7 +166,7 @@ where
 
 /// Sends requests over one connection, starting with those in `open`. Returns `Ok` when all handles are dropped. Each
 /// response resets the backoff.
-async fn talk<S: AsyncRead + AsyncWrite>(
+async fn run_connection<S: AsyncRead + AsyncWrite>(
     stream: S,
     calls: &mut mpsc::Receiver<Call>,
     open: &mut VecDeque<Call>,
@@ -173,14 +175,14 @@ async fn talk<S: AsyncRead + AsyncWrite>(
     let (to, from) = framed(stream).split::<Bytes>();
     let waiting = Mutex::new(std::mem::take(open));
     let ended = tokio::select! {
-        ended = speak(to, calls, &waiting) => ended,
+        ended = send_calls(to, calls, &waiting) => ended,
         ended = listen(from, &waiting, health) => ended,
     };
     *open = waiting.into_inner();
     ended
 }
 
-async fn speak(
+async fn send_calls(
     mut to: impl Sink<Bytes, Error = io::Error> + Unpin,
     calls: &mut mpsc::Receiver<Call>,
     waiting: &Mutex<VecDeque<Call>>,

@@ -73,7 +73,7 @@ pub(super) fn end_of_block(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     let passed = ids.filter_map(|id| count(state, id, &voters, block));
     // Tally all resolutions before executing any, so that none changes the threshold of another.
     for passed in passed.collect::<Vec<_>>() {
-        carry_out(state, &passed, block);
+        execute(state, &passed, block);
     }
     delayed::apply_due(state, block);
     let has_changed = voters::voters(state) != voters;
@@ -116,7 +116,7 @@ fn count<'a>(
 }
 
 /// Runs the resolution's function, and rolls back its changes if it fails.
-fn carry_out(state: &mut StateTx<'_>, passed: &PassedResolution<'_>, block: &BlockCtx<'_>) {
+fn execute(state: &mut StateTx<'_>, passed: &PassedResolution<'_>, block: &BlockCtx<'_>) {
     let PassedResolution { id, resolution, kind } = passed;
     let ran = state.attempt(kind.module, |state| {
         (kind.config.resolve)(state, resolution, block)

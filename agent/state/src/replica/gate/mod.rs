@@ -166,11 +166,11 @@ impl Gate {
     }
 
     /// Starts polling the orderers. The gate stays closed until [`probe`](Self::probe) runs too.
-    pub(super) fn start(&self, life: &TaskGroup) {
+    pub(super) fn start(&self, task_group: &TaskGroup) {
         for index in 0..self.0.orderers.len() {
-            life.spawn(self.clone().poll(index));
+            task_group.spawn(self.clone().poll(index));
         }
-        life.spawn(self.clone().follow());
+        task_group.spawn(self.clone().follow());
     }
 
     /// Whether the replica has all blocks that existed a few seconds ago, and the agent can respond to them.

@@ -68,14 +68,20 @@ struct Network {
 impl Network {
     async fn start(chain: &Chain) -> Self {
         let (_, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
-        let (folder, life) = (tempfile::tempdir().unwrap(), TaskGroup::default());
+        let (folder, task_group) = (tempfile::tempdir().unwrap(), TaskGroup::default());
         let store = Store::open(&folder.path().join("ticker.redb")).unwrap();
         let ticking = client_of("orderers", &[address]);
-        let replica =
-            Replica::start(ticking.clone(), &MATERIAL.genesis, Rules::default(), store, &life).unwrap();
+        let replica = Replica::start(
+            ticking.clone(),
+            &MATERIAL.genesis,
+            Rules::default(),
+            store,
+            &task_group,
+        )
+        .unwrap();
         replica.catch_up(&ticking).await;
         let followed = replica.clone();
-        life.spawn(async move { ticker::run(ticking, followed, "orderers").await });
+        task_group.spawn(async move { ticker::run(ticking, followed, "orderers").await });
         let client = client_of("north", &[address]);
         Self {
             folder,
