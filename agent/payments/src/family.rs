@@ -66,9 +66,9 @@ impl Family {
         if self.is_over {
             return None;
         }
-        let place = self.params.assets.iter().position(|name| name == asset)?;
+        let index = self.params.assets.iter().position(|name| name == asset)?;
         let balances = self.state().balances?;
-        let balance = *balances.of(self.part).get(place)?;
-        Some((balance, u32::try_from(place).ok()?))
+        let balance = *balances.of(self.part).get(index)?;
+        Some((balance, u32::try_from(index).ok()?))
     }
 }

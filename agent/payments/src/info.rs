@@ -96,8 +96,8 @@ fn shares(family: &Family, balances: Option<&Balances>, locks: &[Lock]) -> Vec<A
     };
     let (own, theirs) = (balances.of(family.part), balances.of(other(family.part)));
     let both = std::iter::zip(own, theirs).zip(&family.params.assets);
-    let shares = both.enumerate().map(|(place, ((own, theirs), asset))| {
-        let locked = locks.iter().filter(|lock| lock.asset as usize == place);
+    let shares = both.enumerate().map(|(index, ((own, theirs), asset))| {
+        let locked = locks.iter().filter(|lock| lock.asset as usize == index);
         AssetBalance {
             asset: asset.clone(),
             own: *own,

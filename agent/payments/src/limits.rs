@@ -66,8 +66,8 @@ impl Payments {
     ) -> Result<(), String> {
         let [of_one, of_all] = self.taken(from, organisation);
         let who = ["this organisation has opened", "others have opened"];
-        for (place, taken) in [&of_one, &of_all].into_iter().enumerate() {
-            let (who, unopened_max, channels_max) = (who[place], UNOPENED_MAX[place], CHANNELS_MAX[place]);
+        for (index, taken) in [&of_one, &of_all].into_iter().enumerate() {
+            let (who, unopened_max, channels_max) = (who[index], UNOPENED_MAX[index], CHANNELS_MAX[index]);
             if taken.unopened >= unopened_max {
                 return Err(format!(
                     "it has reached its limit of {unopened_max} payment channels that {who} but that are not \
@@ -83,8 +83,8 @@ impl Payments {
         let first = params.first.clone().unwrap_or_default();
         for (asset, amount) in zip(&params.assets, &first.follower) {
             let limits = self.0.terms.deposits_max(asset);
-            for (place, taken) in [&of_one, &of_all].into_iter().enumerate() {
-                let (who, limit) = (who[place], limits[place]);
+            for (index, taken) in [&of_one, &of_all].into_iter().enumerate() {
+                let (who, limit) = (who[index], limits[index]);
                 let has = taken.deposits.get(asset).copied().unwrap_or(0);
                 if *amount > 0 && has.saturating_add(*amount) > limit {
                     return Err(format!(

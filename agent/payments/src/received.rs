@@ -103,12 +103,12 @@ impl ReceivedLog {
             first,
         };
         if must_remove {
-            let until = place(next.saturating_sub(self.0.kept));
+            let until = record_key(next.saturating_sub(self.0.kept));
             // If the scan fails because of a disk error, the records are removed next time.
-            let old = self.scan(&place(0), &until, usize::MAX).unwrap_or_default();
+            let old = self.scan(&record_key(0), &until, usize::MAX).unwrap_or_default();
             writes.extend(old.into_iter().map(|(key, _)| (key, None)));
         }
-        writes.insert(place(next - 1), Some(encode(id, payments)));
+        writes.insert(record_key(next - 1), Some(encode(id, payments)));
         writing
     }
 
@@ -118,7 +118,7 @@ impl ReceivedLog {
         let mut found = Vec::new();
         let mut next = first;
         while next < readable && found.len() < max {
-            let records = self.scan(&place(next), &place(readable), MAX_BATCH_SIZE)?;
+            let records = self.scan(&record_key(next), &record_key(readable), MAX_BATCH_SIZE)?;
             if records.is_empty() {
                 break;
             }
@@ -190,7 +190,7 @@ fn decode(store: &Store, key: &[u8], value: &[u8]) -> Result<Vec<ReceivedPayment
 }
 
 /// Key of a record whose last payment has this number.
-fn place(last: u64) -> Vec<u8> {
+fn record_key(last: u64) -> Vec<u8> {
     key(&[RECORDS, &last.to_be_bytes()])
 }
 
@@ -205,7 +205,7 @@ fn next_number(store: &Store, view: &View) -> Result<u64, StoreError> {
     let (mut low, mut high) = (0, u64::MAX);
     while low < high {
         let middle = low + (high - low) / 2;
-        let found = view.scan(&place(middle), &end, 1);
+        let found = view.scan(&record_key(middle), &end, 1);
         match found.map_err(|error| store.error(error.to_string()))?.first() {
             Some((key, _)) => low = number(key) + 1,
             None => high = middle,
@@ -315,7 +315,9 @@ mod tests {
         for _ in 0..50 {
             add(&log, 0..7).await;
         }
-        let kept = log.scan(&place(0), &after_prefix(RECORDS), usize::MAX).unwrap();
+        let kept = log
+            .scan(&record_key(0), &after_prefix(RECORDS), usize::MAX)
+            .unwrap();
         assert_eq!(kept.len(), 15, "those with the last 100 of 350");
         assert_eq!(read(&log, 0, 1)[0].0, 245);
         assert_eq!(read(&log, 349, 9), [(349, 6)]);

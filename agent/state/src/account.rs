@@ -338,10 +338,10 @@ mod tests {
         assert_eq!(account.checksum(&text), Checksum::Good);
         assert_eq!(account.checksum(&account.to_string()), Checksum::Missing);
         assert_eq!(account.checksum(&text.to_uppercase()), Checksum::Missing);
-        for place in 0..text.len() {
+        for index in 0..text.len() {
             let mut mistyped = text.clone();
-            let digit = if text.as_bytes()[place] == b'1' { "2" } else { "1" };
-            mistyped.replace_range(place..=place, digit);
+            let digit = if text.as_bytes()[index] == b'1' { "2" } else { "1" };
+            mistyped.replace_range(index..=index, digit);
             let other: Account = mistyped.parse().unwrap();
             assert_eq!(other.checksum(&mistyped), Checksum::Wrong, "{mistyped}");
         }

@@ -127,13 +127,13 @@ impl<'a> ChannelInput<'a> {
         }
     }
 
-    fn asset(&self, place: u32) -> String {
+    fn asset(&self, index: u32) -> String {
         let names = &self.view.params.assets;
         let names = match &self.family {
             Some(family) if names.is_empty() => &family.params.assets,
             _ => names,
         };
-        names.get(place as usize).cloned().unwrap_or_default()
+        names.get(index as usize).cloned().unwrap_or_default()
     }
 
     fn row(&self, lock: &Lock, is_incoming: bool) -> OpenContract {

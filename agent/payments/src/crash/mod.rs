@@ -87,8 +87,8 @@ impl Line {
             for kind in step.send {
                 self.sides[who].note_signature(&sub, &kind);
                 if let Kind::Propose(propose) = &kind {
-                    let place = (sub.clone(), version(&sub, &propose.state));
-                    self.proposed.insert(place, propose.changes.clone());
+                    let slot = (sub.clone(), version(&sub, &propose.state));
+                    self.proposed.insert(slot, propose.changes.clone());
                 }
                 let message = (1 - who, sub.clone(), kind);
                 self.wire.extend(std::iter::repeat_n(message, copies));
@@ -261,8 +261,8 @@ impl Line {
         for (sub, version) in self.sides[1].signed.keys() {
             let requests = &self.proposed[&(sub.clone(), *version)];
             for request in requests {
-                let place = (sub.clone(), request.number);
-                stands.insert((request.part() as usize, place), request.clone());
+                let slot = (sub.clone(), request.number);
+                stands.insert((request.part() as usize, slot), request.clone());
                 if let Some(Change::SettleLock(settle)) = &request.change
                     && !request.is_refused()
                 {
@@ -281,17 +281,16 @@ impl Line {
         assert_eq!(*self.sides[0].pair.complete(), state);
         for side in &self.sides {
             for (part, reported) in side.reported.iter().enumerate() {
-                let is_true = |(place, request): (&Place, &Request)| {
-                    stands.get(&(part, place.clone())) == Some(request)
-                };
+                let is_true =
+                    |(slot, request): (&Place, &Request)| stands.get(&(part, slot.clone())) == Some(request);
                 assert!(
                     reported.iter().all(is_true),
                     "a reported result is not in a signed state"
                 );
             }
         }
-        for ((part, place), request) in stands {
-            let wanted = &self.wanted[part][&place];
+        for ((part, slot), request) in stands {
+            let wanted = &self.wanted[part][&slot];
             let is_settling = matches!(wanted, Change::SettleSub(_)); // the leader has added the balances
             assert!(
                 is_settling || request.change.as_ref() == Some(wanted),

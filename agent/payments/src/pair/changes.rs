@@ -35,7 +35,7 @@ impl Request {
 
 /// Whether a change is valid in a payment channel with this number of assets.
 pub(super) fn is_well_formed(change: &Change, assets: usize) -> bool {
-    let is_asset = |place: u32| (place as usize) < assets;
+    let is_asset = |index: u32| (index as usize) < assets;
     match change {
         Change::Pay(pay) => {
             pay.amount > 0 && is_asset(pay.asset) && pay.reference.len() <= REFERENCE_BYTES_MAX
@@ -180,10 +180,10 @@ fn end_lock(state: &mut LedgerState, request: &Request) -> Result<(), Verdict> {
     let hash = hash_of(change).ok_or(Verdict::Bad)?;
     let payer = other(request.part());
     let mut locks = state.locks.iter();
-    let place = locks.position(|lock| lock.hash == hash[..] && lock.from() == payer);
-    let place = place.ok_or(Verdict::Unknown)?;
+    let index = locks.position(|lock| lock.hash == hash[..] && lock.from() == payer);
+    let index = index.ok_or(Verdict::Unknown)?;
     let balances = state.balances.as_mut().ok_or(Verdict::Bad)?;
-    let lock = state.locks.remove(place);
+    let lock = state.locks.remove(index);
     let to = match change {
         Change::SettleLock(_) => request.part(),
         _ => payer,
@@ -207,16 +207,16 @@ fn open_sub(state: &mut LedgerState, request: &Request, open: &OpenSub) -> Resul
 }
 
 fn settle_sub(state: &mut LedgerState, settle: &SettleSub) -> Result<(), Verdict> {
-    let place = state.subs.iter().position(|sub| sub.nonce == settle.nonce);
-    let place = place.ok_or(Verdict::Unknown)?;
+    let index = state.subs.iter().position(|sub| sub.nonce == settle.nonce);
+    let index = index.ok_or(Verdict::Unknown)?;
     let sums = |balances: &Option<Balances>| balances.as_ref().and_then(Balances::sums);
     let last = settle.last.as_ref().ok_or(Verdict::Bad)?;
-    if sums(&settle.last) != sums(&state.subs[place].first) {
+    if sums(&settle.last) != sums(&state.subs[index].first) {
         return Err(Verdict::Bad);
     }
     let balances = state.balances.as_mut().ok_or(Verdict::Bad)?;
     *balances = combine(balances, last, u64::checked_add).ok_or(Verdict::Bad)?;
-    state.subs.remove(place);
+    state.subs.remove(index);
     Ok(())
 }
 

@@ -98,9 +98,9 @@ mod tests {
             Err(InvoiceError),
             "of another channel"
         );
-        for place in (0..text.len()).step_by(7) {
+        for index in (0..text.len()).step_by(7) {
             let mut wrong = text.clone().into_bytes();
-            wrong[place] = if wrong[place] == b'0' { b'1' } else { b'0' };
+            wrong[index] = if wrong[index] == b'0' { b'1' } else { b'0' };
             let wrong = String::from_utf8(wrong).unwrap();
             assert_eq!(Invoice::read(&wrong, &here), Err(InvoiceError), "{wrong}");
         }

@@ -111,9 +111,9 @@ impl Payments {
             let receivable = receivable.filter(|receivable| facts.now < receivable.until);
             facts.invoice = receivable.map(|receivable| (receivable.asset, receivable.amount));
         }
-        for (id, place) in case.places {
-            if place.lock.is_incoming {
-                self.start_action(*hash, id, place, &facts);
+        for (id, channel_lock) in case.places {
+            if channel_lock.lock.is_incoming {
+                self.start_action(*hash, id, channel_lock, &facts);
             }
         }
         Ok(())
@@ -147,15 +147,15 @@ impl Payments {
         self.0.locks.tell_payers(hash, &outcome);
     }
 
-    fn start_action(&self, hash: Hash, id: Id, place: ChannelLock, facts: &Facts) {
-        let next = LockAction::of(&place.lock, facts);
+    fn start_action(&self, hash: Hash, id: Id, channel_lock: ChannelLock, facts: &Facts) {
+        let next = LockAction::of(&channel_lock.lock, facts);
         let is_needed = match next {
             LockAction::Wait => false,
             // The guards need the preimage even if signing has stopped.
             LockAction::Settle => true,
             // After a restore the payer may know the preimage already. A payment channel that is not open pays nothing.
-            LockAction::Accept => place.is_open || matches!(self.in_state(&id), Ok(Some(_))),
-            LockAction::PassOn | LockAction::GiveBack(_) => place.is_open,
+            LockAction::Accept => channel_lock.is_open || matches!(self.in_state(&id), Ok(Some(_))),
+            LockAction::PassOn | LockAction::GiveBack(_) => channel_lock.is_open,
         };
         if !is_needed || !self.0.locks.begin(&hash, &id) {
             return;
@@ -163,7 +163,7 @@ impl Payments {
         let payments = self.clone();
         self.0.task_group.spawn(async move {
             let does_more = matches!(next, LockAction::PassOn | LockAction::Accept);
-            let carried_out = payments.execute(next, &hash, &id, &place).await;
+            let carried_out = payments.execute(next, &hash, &id, &channel_lock).await;
             if let Err(error) = &carried_out {
                 let (lock, channel) = (hex::encode(hash), hex::encode(&id));
                 tracing::info!("retrying lock {lock} in payment channel {channel}: {error}");
@@ -181,7 +181,7 @@ impl Payments {
         next: LockAction,
         hash: &Hash,
         id: &Id,
-        place: &ChannelLock,
+        channel_lock: &ChannelLock,
     ) -> Result<(), PaymentError> {
         match next {
             LockAction::Wait => Ok(()),
@@ -198,7 +198,7 @@ impl Payments {
                 self.0
                     .locks
                     .note_return(hash, "the next hop cancelled the payment");
-                match timeout(RESPONSE_TIMEOUT, self.forward_lock(hash, &place.lock)).await {
+                match timeout(RESPONSE_TIMEOUT, self.forward_lock(hash, &channel_lock.lock)).await {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => self.0.locks.note_return(hash, &error.to_string()),
                     // After the incoming lock is cancelled, no lock to the next hop is signed.
@@ -209,7 +209,7 @@ impl Payments {
                 }
                 Ok(())
             }
-            LockAction::Settle => self.settle(hash, id, place).await,
+            LockAction::Settle => self.settle(hash, id, channel_lock).await,
             LockAction::GiveBack(reason) => {
                 let cancel = CancelLock {
                     hash: Bytes::copy_from_slice(hash),
@@ -249,13 +249,13 @@ impl Payments {
 
     /// Settles an incoming lock. The guards get the preimage first, because the partner may refuse to pay once it knows
     /// the preimage.
-    async fn settle(&self, hash: &Hash, id: &Id, place: &ChannelLock) -> Result<(), PaymentError> {
+    async fn settle(&self, hash: &Hash, id: &Id, channel_lock: &ChannelLock) -> Result<(), PaymentError> {
         let Some(preimage) = self.0.preimages.get(hash) else {
             return Ok(());
         };
         let published = self.handle(id)?.guarded.preimage(preimage).await;
         published.map_err(|error| PaymentError::NotGuarded(error.to_string()))?;
-        if !place.is_open {
+        if !channel_lock.is_open {
             return Ok(());
         }
         let settle = SettleLock {

@@ -178,8 +178,8 @@ impl Payments {
             let handles = self.0.handles.lock();
             let with_partner = handles.iter().filter(|(_, handle)| handle.partner == partner);
             let ways = with_partner.filter_map(|(id, handle)| {
-                let (balance, place) = handle.family.borrow().balance(asset)?;
-                (balance >= amount).then(|| (balance, id.clone(), place))
+                let (balance, channel_lock) = handle.family.borrow().balance(asset)?;
+                (balance >= amount).then(|| (balance, id.clone(), channel_lock))
             });
             ways.collect()
         };
@@ -196,8 +196,8 @@ impl Payments {
     /// Stores a preimage locally and at the guards of incoming locks. Outgoing locks with its hash can be settled once
     /// this returns.
     pub(super) async fn keep_preimage(&self, preimage: Preimage) -> Result<(), PaymentError> {
-        for (id, place) in self.0.locks.case(&hash(&preimage)).places {
-            if place.lock.is_incoming {
+        for (id, channel_lock) in self.0.locks.case(&hash(&preimage)).places {
+            if channel_lock.lock.is_incoming {
                 let published = self.handle(&id)?.guarded.preimage(preimage).await;
                 published.map_err(|error| PaymentError::NotGuarded(error.to_string()))?;
             }

@@ -16,11 +16,14 @@ pub(super) type Duties = Vec<(usize, Kind)>;
 
 /// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it never initiates a close.
 pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {
-    let register = |place: usize| {
-        let closer = views[1 - place]
+    let register = |ledger_index: usize| {
+        let closer = views[1 - ledger_index]
             .as_ref()
             .and_then(|there| there.dispute()?.closer.as_ref());
-        Some((place, register(agreement, watched, views, place, closer)?))
+        Some((
+            ledger_index,
+            register(agreement, watched, views, ledger_index, closer)?,
+        ))
     };
     (0..2).filter_map(register).collect()
 }
@@ -29,46 +32,57 @@ pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views
 pub(super) fn of_member(channel: &Channel, views: &Views) -> Duties {
     let mut duties = of_watcher(&channel.agreement, &channel.watched(), views);
     if let Some(params) = channel.signed_params().filter(|_| !channel.has_stopped()) {
-        let is_unopened = |place: &usize| views[*place].as_ref().is_some_and(|view| view.channel.is_none());
+        let is_unopened = |ledger_index: &usize| {
+            views[*ledger_index]
+                .as_ref()
+                .is_some_and(|view| view.channel.is_none())
+        };
         duties.extend(
             (0..2)
                 .filter(is_unopened)
-                .map(|place| (place, Kind::Open(params.clone()))),
+                .map(|ledger_index| (ledger_index, Kind::Open(params.clone()))),
         );
     }
     duties
 }
 
-/// Whether the member has to start the dispute on the ledger at `place`, because the watcher cannot copy one from the other ledger.
-pub(super) fn must_close(channel: &Channel, views: &Views, place: usize) -> bool {
+/// Whether the member has to start the dispute on the ledger at `ledger_index`, because the watcher cannot copy one from the other ledger.
+pub(super) fn must_close(channel: &Channel, views: &Views, ledger_index: usize) -> bool {
     // A final state needs no close request. After a rollback the member may have a newer state, which does need one.
     let is_copied = |dispute: &Dispute| {
         dispute.closer.is_some()
-            || register(&channel.agreement, &channel.watched(), views, place, None).is_some()
+            || register(&channel.agreement, &channel.watched(), views, ledger_index, None).is_some()
     };
-    let other = views[1 - place].as_ref().and_then(View::dispute);
+    let other = views[1 - ledger_index].as_ref().and_then(View::dispute);
     channel.record.is_closing && !other.is_some_and(is_copied)
 }
 
-/// The member's request to close, unless the ledger at `place` has a dispute.
+/// The member's request to close, unless the ledger at `ledger_index` has a dispute.
 pub(super) fn close_request(
     channel: &Channel,
     key: &AccountKey,
     views: &Views,
-    place: usize,
+    ledger_index: usize,
 ) -> Option<Kind> {
     let agreement = &channel.agreement;
     let closer = Closer {
         part: channel.part.into(),
         signature: agreement.sign(key, CLOSE, agreement.id()),
     };
-    views[place].as_ref().filter(|here| here.dispute().is_none())?;
-    register(agreement, &channel.watched(), views, place, Some(&closer))
+    views[ledger_index]
+        .as_ref()
+        .filter(|here| here.dispute().is_none())?;
+    register(agreement, &channel.watched(), views, ledger_index, Some(&closer))
 }
 
-/// The leader's waiver for the ledger at `place`, if it is due.
-pub(super) fn waiver(channel: &Channel, key: &AccountKey, views: &Views, place: usize) -> Option<Kind> {
-    let dispute = views[place]
+/// The leader's waiver for the ledger at `ledger_index`, if it is due.
+pub(super) fn waiver(
+    channel: &Channel,
+    key: &AccountKey,
+    views: &Views,
+    ledger_index: usize,
+) -> Option<Kind> {
+    let dispute = views[ledger_index]
         .as_ref()
         .filter(|here| !here.is_closed())?
         .dispute()?;
@@ -93,16 +107,16 @@ fn can_waive(channel: &Channel, views: &Views) -> bool {
         && views.iter().all(|view| view.as_ref().is_some_and(has_last))
 }
 
-/// The state or dispute that the ledger at `place` lacks.
+/// The state or dispute that the ledger at `ledger_index` lacks.
 fn register(
     agreement: &Agreement,
     watched: &Watched,
     views: &Views,
-    place: usize,
+    ledger_index: usize,
     closer: Option<&Closer>,
 ) -> Option<Kind> {
-    let here = views[place].as_ref()?;
-    let copy = views[1 - place].as_ref().and_then(View::registered);
+    let here = views[ledger_index].as_ref()?;
+    let copy = views[1 - ledger_index].as_ref().and_then(View::registered);
     if here.is_closed() {
         return None;
     }

@@ -116,13 +116,13 @@ impl Entry {
 impl Amount {
     /// Returns the index of this amount's asset in `assets`, a list of channel and asset names.
     pub(super) fn place_among(&self, assets: &[(String, String)]) -> Result<usize, SwapError> {
-        let is_meant = |place: &usize| {
-            let (channel, asset) = &assets[*place];
+        let is_meant = |ledger_index: &usize| {
+            let (channel, asset) = &assets[*ledger_index];
             *asset == self.asset && (self.channel.is_empty() || *channel == self.channel)
         };
         let mut meant = (0..assets.len()).filter(is_meant);
         match (meant.next(), meant.next()) {
-            (Some(place), None) => Ok(place),
+            (Some(ledger_index), None) => Ok(ledger_index),
             (Some(_), Some(_)) => Err(SwapError::AmbiguousAsset {
                 asset: self.asset.clone(),
             }),
@@ -174,7 +174,7 @@ impl Swaps {
             partner_name: self.partner_name(channel),
             stage,
             version: channel.state().version,
-            holdings: [0, 1].map(|place| self.holding(channel, place)),
+            holdings: [0, 1].map(|ledger_index| self.holding(channel, ledger_index)),
             own_offer: own_offer.map(|offer| self.exchange(channel, &offer)),
             partners_offer: entry.partners_offer().map(|offer| self.exchange(channel, &offer)),
             trouble: self.trouble(entry),
@@ -194,17 +194,17 @@ impl Swaps {
     /// The channel and the asset of both ledgers, by name.
     pub(super) fn assets(&self, channel: &Channel) -> [(String, String); 2] {
         let ledgers = self.ledgers_of(&channel.agreement);
-        [0, 1].map(|place| {
-            let terms = &channel.agreement.ledgers()[place];
-            let name =
-                ledgers[place].map_or_else(|| hex::encode(&terms.channel), |ledger| ledger.name.clone());
+        [0, 1].map(|ledger_index| {
+            let terms = &channel.agreement.ledgers()[ledger_index];
+            let name = ledgers[ledger_index]
+                .map_or_else(|| hex::encode(&terms.channel), |ledger| ledger.name.clone());
             (name, terms.asset.clone())
         })
     }
 
     /// Returns the balances on one ledger, using the ledger's state if that is newer or paid out.
-    fn holding(&self, channel: &Channel, place: usize) -> Holding {
-        let ledger = self.ledgers_of(&channel.agreement)[place];
+    fn holding(&self, channel: &Channel, ledger_index: usize) -> Holding {
+        let ledger = self.ledgers_of(&channel.agreement)[ledger_index];
         let view = ledger.and_then(|ledger| ledger.view(channel.agreement.id()));
         let registered = channel
             .agreement
@@ -212,8 +212,12 @@ impl Swaps {
         let counts =
             registered.version > channel.state().version || view.as_ref().is_some_and(View::is_closed);
         let balances = if counts { registered } else { channel.state() }.balances;
-        let of = |part| balances.as_ref().map_or(0, |balances| balances.of(part)[place]);
-        let (name, asset) = self.assets(channel)[place].clone();
+        let of = |part| {
+            balances
+                .as_ref()
+                .map_or(0, |balances| balances.of(part)[ledger_index])
+        };
+        let (name, asset) = self.assets(channel)[ledger_index].clone();
         Holding {
             channel: name,
             asset,
@@ -228,8 +232,8 @@ impl Swaps {
     fn exchange(&self, channel: &Channel, offer: &Offer) -> Exchange {
         let assets = self.assets(channel);
         let paid_by = |payer: Part| {
-            let place = usize::from((offer.leader_pays_on == 1) == (payer == Part::Leader));
-            let (channel, asset) = assets[place].clone();
+            let ledger_index = usize::from((offer.leader_pays_on == 1) == (payer == Part::Leader));
+            let (channel, asset) = assets[ledger_index].clone();
             let amount = [offer.leader_pays, offer.follower_pays][payer as usize];
             Amount {
                 channel,

@@ -50,12 +50,12 @@ impl SwapLedger {
 
     /// Checks this ledger's half like a payment channel: the window must be valid, and both members must be able to
     /// cover their deposits.
-    fn check(&self, agreement: &Agreement, place: usize) -> Result<(), SwapError> {
+    fn check(&self, agreement: &Agreement, ledger_index: usize) -> Result<(), SwapError> {
         if !swap_channel::is_in_force(&self.setup()?) {
             let channel = self.name.clone();
             return Err(SwapError::NoModule { channel });
         }
-        let half = half_params(agreement, place);
+        let half = half_params(agreement, ledger_index);
         self.payments.check_window(&half)?;
         self.payments
             .validate_window(&half)
@@ -69,9 +69,9 @@ impl Swaps {
     /// even if the caller stops waiting.
     pub async fn open(&self, opening: &SwapOpening) -> Result<Id, SwapError> {
         let agreement = self.agreement(opening)?;
-        for (place, ledger) in self.ledgers_of(&agreement).into_iter().flatten().enumerate() {
+        for (ledger_index, ledger) in self.ledgers_of(&agreement).into_iter().flatten().enumerate() {
             ledger.payments.current().await?;
-            ledger.check(&agreement, place)?;
+            ledger.check(&agreement, ledger_index)?;
         }
         let unsigned = Signed {
             body: agreement.body().clone(),
@@ -116,14 +116,14 @@ impl Swaps {
         for (part, deposits) in [(Part::Leader, &opening.own), (Part::Follower, &opening.theirs)] {
             for deposit in deposits {
                 let ledger = &terms[deposit.place_among(&assets)?];
-                let place = ledgers.iter().position(|known| known == ledger);
-                let place = place.unwrap_or_else(|| {
+                let ledger_index = ledgers.iter().position(|known| known == ledger);
+                let ledger_index = ledger_index.unwrap_or_else(|| {
                     ledgers.push(ledger.clone());
                     first.leader.push(0);
                     first.follower.push(0);
                     ledgers.len() - 1
                 });
-                let sum = &mut first.of_mut(part)[place];
+                let sum = &mut first.of_mut(part)[ledger_index];
                 *sum = sum.saturating_add(deposit.amount);
             }
         }
@@ -177,10 +177,10 @@ impl Swaps {
             return Ok(());
         }
         let organisation = link.payments.0.links.organisation(from);
-        for (place, ledger) in [first, second].into_iter().enumerate() {
-            self.validate_limits(ledger, &agreement, place, &organisation)?;
+        for (ledger_index, ledger) in [first, second].into_iter().enumerate() {
+            self.validate_limits(ledger, &agreement, ledger_index, &organisation)?;
             ledger
-                .check(&agreement, place)
+                .check(&agreement, ledger_index)
                 .map_err(|error| error.to_string())?;
         }
         let record = Record {
@@ -198,13 +198,13 @@ impl Swaps {
         &self,
         ledger: &SwapLedger,
         agreement: &Agreement,
-        place: usize,
+        ledger_index: usize,
         organisation: &str,
     ) -> Result<(), String> {
         let terms = &ledger.payments.0.terms;
         let (asset, amount) = (
-            &agreement.ledgers()[place].asset,
-            agreement.first().follower[place],
+            &agreement.ledgers()[ledger_index].asset,
+            agreement.first().follower[ledger_index],
         );
         let allowed = terms.accept.get(asset).copied().unwrap_or(0);
         if amount > allowed {
@@ -214,9 +214,9 @@ impl Swaps {
         }
         let deposit = |channel: &Channel| {
             let mut ledgers = channel.agreement.ledgers().iter();
-            let place =
+            let ledger_index =
                 ledgers.position(|other| other.channel == ledger.tag().0[..] && other.asset == *asset);
-            place.map_or(0, |place| channel.agreement.first().follower[place])
+            ledger_index.map_or(0, |ledger_index| channel.agreement.first().follower[ledger_index])
         };
         let mut all: Vec<_> = self.entries().into_iter().map(|entry| entry.channel).collect();
         all.retain(|channel| channel.part == Part::Follower);

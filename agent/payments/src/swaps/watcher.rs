@@ -34,10 +34,10 @@ impl Swaps {
                 in_flight.remove(&done.expect("a submission should not panic"));
             }
             for (agreement, duties) in self.duties() {
-                for (place, kind) in duties {
+                for (ledger_index, kind) in duties {
                     let message = SwapChannelMessage { kind: Some(kind) };
                     let key = (
-                        agreement.tags()[place],
+                        agreement.tags()[ledger_index],
                         swap_submission_key(agreement.id(), &message),
                     );
                     if in_flight.insert(key.clone()) {
@@ -81,9 +81,14 @@ impl Swaps {
                 continue;
             };
             let views = self.views(&channel.agreement);
-            let requests = (0..2).filter_map(|place| {
-                let kind = Some(duties::close_request(&channel, &self.0.key, &views, place)?);
-                let tag = channel.agreement.tags()[place];
+            let requests = (0..2).filter_map(|ledger_index| {
+                let kind = Some(duties::close_request(
+                    &channel,
+                    &self.0.key,
+                    &views,
+                    ledger_index,
+                )?);
+                let tag = channel.agreement.tags()[ledger_index];
                 Some(async move { self.submit(&tag, id, &SwapChannelMessage { kind }).await })
             });
             join_all(requests).await;

@@ -251,10 +251,10 @@ pub(super) fn choose<T>(all: Vec<(Option<f64>, T)>) -> Option<T> {
         left -= weight.unwrap_or_default();
         weight.is_some() && left <= 0.0
     };
-    let place = all.iter().map(|(weight, _)| *weight).position(is_chosen);
-    let place = place.or_else(|| all.iter().rposition(|(weight, _)| weight.is_some()));
+    let index = all.iter().map(|(weight, _)| *weight).position(is_chosen);
+    let index = index.or_else(|| all.iter().rposition(|(weight, _)| weight.is_some()));
     let mut all = all;
-    (!all.is_empty()).then(|| all.swap_remove(place.unwrap_or_default()).1)
+    (!all.is_empty()).then(|| all.swap_remove(index.unwrap_or_default()).1)
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ pub struct AdmittedRequest {
     pub(super) request: RelayRequest,
     /// The request's reservation and a queue slot, so that the response never waits for the miner. `None` once the
     /// request is counted.
-    place: Option<(Reservation, OwnedPermit<Arc<Relay>>)>,
+    reserved: Option<(Reservation, OwnedPermit<Arc<Relay>>)>,
     /// Whether the application has received part of the response and the back end has not failed. If so, the request
     /// always counts.
     has_begun: Arc<AtomicBool>,
@@ -109,8 +109,8 @@ impl AdmittedRequest {
     }
 
     fn claim(&mut self, response: &RelayResponse) {
-        if let Some((place, permit)) = self.place.take() {
-            place.keep();
+        if let Some((reservation, permit)) = self.reserved.take() {
+            reservation.keep();
             self.admission.counts.served.inc();
             permit.send(Arc::new(relay::relay(&self.request, response)));
         }
@@ -122,7 +122,7 @@ impl Drop for AdmittedRequest {
         if self.has_begun.load(Ordering::Relaxed) {
             self.claim(&RelayResponse::default());
         }
-        if self.place.is_some() {
+        if self.reserved.is_some() {
             self.admission.counts.failed.inc();
         }
     }
@@ -207,8 +207,8 @@ impl Admission {
                 "the request is not signed by the session's application",
             ));
         }
-        let place = self.meter.count(&session, asked.number)?;
-        Ok((session, place))
+        let reservation = self.meter.count(&session, asked.number)?;
+        Ok((session, reservation))
     }
 
     /// Validates a request and reserves the resources for its claim.
@@ -225,7 +225,7 @@ impl Admission {
         let sender = self.served.load_full().ok_or(RelayError::Busy)?;
         let permit = mpsc::Sender::clone(&sender).try_reserve_owned();
         let permit = permit.map_err(|_| RelayError::Busy)?;
-        let (session, place) = self.check(&request)?;
+        let (session, reservation) = self.check(&request)?;
         if service.is_some_and(|service| service != session.header.service) {
             return Err(RelayError::Service {
                 service: session.header.service.clone(),
@@ -237,7 +237,7 @@ impl Admission {
             piece: self.meter.piece(&session)?,
             session,
             request,
-            place: Some((place, permit)),
+            reserved: Some((reservation, permit)),
             has_begun: Arc::default(),
         })
     }

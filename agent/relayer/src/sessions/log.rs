@@ -105,13 +105,14 @@ impl Log {
     }
 
     /// Returns the content of the record at a position.
-    pub(super) fn read_at(&self, place: u64) -> io::Result<Vec<u8>> {
+    pub(super) fn read_at(&self, file_offset: u64) -> io::Result<Vec<u8>> {
         let mut record = vec![0; HEAD_BYTES];
-        self.file.read_exact_at(&mut record, place)?;
+        self.file.read_exact_at(&mut record, file_offset)?;
         let length = length(&record).ok_or_else(damaged)?;
         record.resize(HEAD_BYTES + length, 0);
         let (_, content) = record.split_at_mut(HEAD_BYTES);
-        self.file.read_exact_at(content, place + HEAD_BYTES as u64)?;
+        self.file
+            .read_exact_at(content, file_offset + HEAD_BYTES as u64)?;
         let content = whole(&record).ok_or_else(damaged)?;
         Ok(content.to_vec())
     }
@@ -139,8 +140,8 @@ fn whole(bytes: &[u8]) -> Option<&[u8]> {
 
 /// Reads a file from the start. Returns the end of its last valid record.
 fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::Result<u64> {
-    // `buffer[at..]` starts at file offset `place`.
-    let (mut buffer, mut at, mut place, mut end) = (Vec::new(), 0, 0u64, 0u64);
+    // `buffer[at..]` starts at file offset `file_offset`.
+    let (mut buffer, mut at, mut file_offset, mut end) = (Vec::new(), 0, 0u64, 0u64);
     loop {
         fill(file, &mut buffer, &mut at)?;
         let rest = &buffer[at..];
@@ -148,22 +149,22 @@ fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::R
             return Ok(end);
         }
         let step = if let Some(content) = whole(rest) {
-            if place > end {
-                let lost = place - end;
+            if file_offset > end {
+                let lost = file_offset - end;
                 tracing::error!(
                     "{}: skipping {lost} corrupt bytes at offset {end}; check the disk",
                     path.display()
                 );
             }
-            each(place, content);
-            end = place + (HEAD_BYTES + content.len()) as u64;
+            each(file_offset, content);
+            end = file_offset + (HEAD_BYTES + content.len()) as u64;
             HEAD_BYTES + content.len()
         } else {
             let next = rest[1..].iter().position(|byte| *byte == MARK[0]);
             next.map_or(rest.len(), |next| next + 1)
         };
         at += step;
-        place += step as u64;
+        file_offset += step as u64;
     }
 }
 
@@ -244,11 +245,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         let bytes = written(&path, 5);
-        for place in 0..bytes.len() {
+        for file_offset in 0..bytes.len() {
             let mut damaged = bytes.clone();
-            damaged[place] ^= 0x55;
+            damaged[file_offset] ^= 0x55;
             fs::write(&path, damaged).unwrap();
-            assert_eq!(contents(&path).len(), 4, "{place}");
+            assert_eq!(contents(&path).len(), 4, "{file_offset}");
         }
     }
 
@@ -264,11 +265,11 @@ mod tests {
         assert!(log.append(&[&[0; CONTENT_BYTES_MAX + 1]]).is_err());
         log.sync().unwrap();
         let mut places = Vec::new();
-        log.read(|place, _| places.push(place)).unwrap();
+        log.read(|file_offset, _| places.push(file_offset)).unwrap();
         assert_eq!(places.len(), 1000);
-        for (number, place) in (0..).zip(places) {
-            assert_eq!(log.read_at(place).unwrap(), content(number));
-            assert!(log.read_at(place + 1).is_err());
+        for (number, file_offset) in (0..).zip(places) {
+            assert_eq!(log.read_at(file_offset).unwrap(), content(number));
+            assert!(log.read_at(file_offset + 1).is_err());
         }
     }
 }

@@ -119,7 +119,7 @@ impl Fold {
     /// Parses the entries of a block.
     pub fn read(number: u64, entries: impl IntoIterator<Item = Bytes>) -> BlockIn {
         let entries = entries.into_iter().enumerate();
-        let messages = entries.filter_map(|(place, entry)| Some((place, Message::read(entry)?)));
+        let messages = entries.filter_map(|(tx_index, entry)| Some((tx_index, Message::read(entry)?)));
         BlockIn {
             number,
             messages: messages.collect(),
@@ -173,7 +173,7 @@ impl Fold {
             checked: [&*block.checked, &checked],
             types: self.rules.types(),
         };
-        for (place, message) in &block.messages {
+        for (tx_index, message) in &block.messages {
             match (ctx.rules, message.channel) {
                 // The first release does not recognise this as a message.
                 (RulesVersion::V1, Some(_)) => continue,
@@ -182,10 +182,10 @@ impl Fold {
                 _ => message.forget_organisation(),
             }
             let code = match modules.get(message.module.as_str()) {
-                Some(module) => run.apply(&**module, *place, message, &ctx)?,
+                Some(module) => run.apply(&**module, *tx_index, message, &ctx)?,
                 None => Code::Unknown,
             };
-            run.folded.codes.push((*place, code));
+            run.folded.codes.push((*tx_index, code));
             if code != Code::Ok && ctx.rules >= RulesVersion::V3 {
                 run.guarded(asset::NAME, |state| rejections::make_final(state, message, &ctx))?;
             }
@@ -253,7 +253,7 @@ impl Run<'_> {
     fn apply(
         &mut self,
         module: &dyn Module,
-        place: usize,
+        tx_index: usize,
         message: &Message,
         block: &BlockCtx<'_>,
     ) -> Result<Code, FoldError> {
@@ -263,8 +263,8 @@ impl Run<'_> {
         self.check_store()?;
         let code = judged.unwrap_or(Code::Panic);
         match code {
-            Code::Ok => self.keep(Some(place), done),
-            Code::Panic => self.emit_failure(Some(place), module.name()),
+            Code::Ok => self.keep(Some(tx_index), done),
+            Code::Panic => self.emit_failure(Some(tx_index), module.name()),
             _ => {}
         }
         Ok(code)
@@ -287,19 +287,19 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn keep(&mut self, place: Option<usize>, done: MessageEffects) {
+    fn keep(&mut self, tx_index: Option<usize>, done: MessageEffects) {
         self.folded.writes.extend(done.writes);
-        let events = done.events.into_iter().map(|event| (place, event));
+        let events = done.events.into_iter().map(|event| (tx_index, event));
         self.folded.events.extend(events);
     }
 
-    fn emit_failure(&mut self, place: Option<usize>, module: &str) {
+    fn emit_failure(&mut self, tx_index: Option<usize>, module: &str) {
         let event = Event {
             module: module.to_owned(),
             kind: "HookFailed".to_owned(),
             data: Bytes::new(),
         };
-        self.folded.events.push((place, event));
+        self.folded.events.push((tx_index, event));
     }
 
     fn check_store(&self) -> Result<(), FoldError> {

@@ -409,16 +409,16 @@ impl BlockApplier {
         events: &[(Option<usize>, crate::fold::Event)],
         codes: &[(usize, Code)],
     ) {
-        let payments = events.iter().filter_map(|(place, event)| {
+        let payments = events.iter().filter_map(|(tx_index, event)| {
             let is_change = event.module == settlement::NAME && event.kind == "AdjudicatorEvent";
-            let message = message_at(block, place.filter(|_| is_change)?)?;
+            let message = message_at(block, tx_index.filter(|_| is_change)?)?;
             Some((EventPrefix::decode(event.data.clone()).ok()?.id, message))
         });
         let swaps = codes
             .iter()
             .filter(|(_, code)| *code == Code::Ok)
-            .filter_map(|(place, _)| {
-                let message = message_at(block, *place)?;
+            .filter_map(|(tx_index, _)| {
+                let message = message_at(block, *tx_index)?;
                 Some((swap_channel_id(message)?, message))
             });
         for (id, message) in payments.chain(swaps) {
@@ -435,8 +435,8 @@ impl BlockApplier {
     }
 
     fn keep_outcomes(&self, block: &BlockIn, codes: Vec<(usize, Code)>, batch: &mut Batch<'_>) {
-        for (place, code) in codes {
-            let message = message_at(block, place);
+        for (tx_index, code) in codes {
+            let message = message_at(block, tx_index);
             if let Some((key, signed)) = message.filter(|_| code == Code::Ok).and_then(signed_setup) {
                 batch.writes.insert(key, Some(signed));
             }
@@ -470,8 +470,10 @@ fn swap_channel_id(message: &Message) -> Option<Bytes> {
     Some(swap_channel::Agreement::read(&params)?.id().clone())
 }
 
-fn message_at(block: &BlockIn, place: usize) -> Option<&Message> {
-    let at = block.messages.binary_search_by_key(&place, |(place, _)| *place);
+fn message_at(block: &BlockIn, tx_index: usize) -> Option<&Message> {
+    let at = block
+        .messages
+        .binary_search_by_key(&tx_index, |(tx_index, _)| *tx_index);
     at.ok().map(|at| &block.messages[at].1)
 }
 
@@ -481,8 +483,8 @@ fn keep_events(
     batch: &mut Batch<'_>,
     at: &mut FoldPosition,
 ) {
-    for (place, event) in events {
-        let message = place.and_then(|place| message_at(block, place));
+    for (tx_index, event) in events {
+        let message = tx_index.and_then(|tx_index| message_at(block, tx_index));
         let event = Event {
             block: block.number,
             sent_at: message.map_or(0, |message| message.sent_at),

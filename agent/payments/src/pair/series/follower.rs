@@ -133,11 +133,11 @@ impl Series {
     fn has_asked(&self, request: &Request) -> bool {
         let open = &self.record.open;
         let first = open.first().map_or(0, |first| first.number);
-        let place = request
+        let index = request
             .number
             .checked_sub(first)
-            .and_then(|place| usize::try_from(place).ok());
-        let own = place.and_then(|place| open.get(place));
+            .and_then(|index| usize::try_from(index).ok());
+        let own = index.and_then(|index| open.get(index));
         own.is_some_and(|own| match (&own.change, &request.change) {
             // The leader adds the balances.
             (Some(Change::SettleSub(own)), Some(Change::SettleSub(other))) => own.nonce == other.nonce,

@@ -186,14 +186,14 @@ impl Family {
     }
 
     fn publish_sub(&mut self, id: &PaymentChannelId, signed: Signed) -> Result<bool, PublishError> {
-        let place = self.record.subs.iter().position(|shown| self.id_of(shown) == *id);
-        let place = place.ok_or(PublishError::Closed)?;
-        let sub = self.record.subs[place].sub.clone().unwrap_or_default();
+        let index = self.record.subs.iter().position(|shown| self.id_of(shown) == *id);
+        let index = index.ok_or(PublishError::Closed)?;
+        let sub = self.record.subs[index].sub.clone().unwrap_or_default();
         let state: Option<SubState> = canonical(&signed.body);
         let state = state.filter(|state| state.is_well_formed(&self.id, &sub, self.params.assets.len()));
         let state = state.filter(|_| self.params.is_signed(SUB_STATE, &signed));
         let state = state.ok_or(PublishError::NotComplete)?;
-        let kept = &mut self.record.subs[place].state;
+        let kept = &mut self.record.subs[index].state;
         let is_news = is_news(
             (sub_version(kept.as_ref()), kept.as_ref()),
             (state.version, &signed),

@@ -260,9 +260,9 @@ impl LoggedTree {
 
     fn logged_leaves(&self) -> Result<Vec<(Leaf, u64)>, TreeError> {
         let mut leaves = Vec::new();
-        let read = self.log.read(|place, content| {
+        let read = self.log.read(|file_offset, content| {
             if let Some((key, weight, value)) = split(content) {
-                leaves.push((Leaf::new(key, value, weight), place));
+                leaves.push((Leaf::new(key, value, weight), file_offset));
             }
         });
         read.map_err(|error| wrong(&self.path, error))?;
@@ -284,8 +284,8 @@ impl LoggedTree {
             remove(&new)?;
             let mut file = Log::open(&new, |_, _| {})?;
             for some in leaves.chunks(LEAVES_TOGETHER) {
-                for (leaf, place) in some {
-                    let numbers = [leaf.weight.to_be_bytes(), place.to_be_bytes()];
+                for (leaf, file_offset) in some {
+                    let numbers = [leaf.weight.to_be_bytes(), file_offset.to_be_bytes()];
                     file.append(&[&leaf.path, &leaf.digest, &numbers[0], &numbers[1]])?;
                 }
                 file.sync()?;
@@ -297,13 +297,13 @@ impl LoggedTree {
 
     /// Reads the key, weight and value of a leaf.
     fn leaf(&self, built: &BuiltTree, number: u64) -> Result<(Vec<u8>, u64, Vec<u8>), TreeError> {
-        let place = usize::try_from(number)
+        let file_offset = usize::try_from(number)
             .ok()
             .and_then(|number| built.places.get(number));
-        let place = place.ok_or(TreeError::NoLeaf(number))?;
+        let file_offset = file_offset.ok_or(TreeError::NoLeaf(number))?;
         let content = self
             .log
-            .read_at(*place)
+            .read_at(*file_offset)
             .map_err(|error| wrong(&self.path, error))?;
         let leaf = split(&content).map(|(key, weight, value)| (key.to_vec(), weight, value.to_vec()));
         leaf.ok_or_else(|| TreeError::Damaged(self.path.clone()))
@@ -314,12 +314,12 @@ impl BuiltTree {
     fn new(leaves: &[(Leaf, u64)]) -> Result<Self, TreeError> {
         let tree = SumTree::build(leaves.iter().map(|(leaf, _)| *leaf).collect())?;
         let mut places = vec![0; usize::try_from(tree.root().count()).unwrap_or_default()];
-        for (leaf, place) in leaves {
+        for (leaf, file_offset) in leaves {
             let number = tree
                 .number_of(&leaf.path)
                 .and_then(|number| usize::try_from(number).ok());
             if let Some(known) = number.and_then(|number| places.get_mut(number)) {
-                *known = *place;
+                *known = *file_offset;
             }
         }
         Ok(Self { tree, places })
@@ -341,13 +341,13 @@ fn split(content: &[u8]) -> Option<(&[u8], u64, &[u8])> {
 fn decode(content: &[u8]) -> Option<(Leaf, u64)> {
     let (path, rest) = content.split_first_chunk()?;
     let (digest, rest) = rest.split_first_chunk()?;
-    let (weight, place) = rest.split_first_chunk()?;
+    let (weight, file_offset) = rest.split_first_chunk()?;
     let leaf = Leaf {
         path: *path,
         digest: *digest,
         weight: u64::from_be_bytes(*weight),
     };
-    Some((leaf, u64::from_be_bytes(place.try_into().ok()?)))
+    Some((leaf, u64::from_be_bytes(file_offset.try_into().ok()?)))
 }
 
 /// Removes a file if it exists.

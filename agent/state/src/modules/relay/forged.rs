@@ -153,9 +153,9 @@ fn join(mut left: Subtree, mut right: Subtree) -> Subtree {
 fn with_way(leaf: LeafProof, way: &[Root]) -> LeafProof {
     let mut bit_mask = vec![0; way.len().div_ceil(8)];
     let mut side_nodes = Vec::new();
-    for (place, beside) in way.iter().enumerate() {
+    for (index, beside) in way.iter().enumerate() {
         if *beside == EMPTY {
-            bit_mask[place / 8] |= 0x80 >> (place % 8);
+            bit_mask[index / 8] |= 0x80 >> (index % 8);
         } else {
             side_nodes.push(bytes(*beside));
         }

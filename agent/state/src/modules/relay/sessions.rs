@@ -171,8 +171,8 @@ pub fn session(state: &StateTx<'_>, id: &[u8]) -> Option<SessionHeader> {
 /// for come first, since other accounts can open any number of the rest.
 pub fn sessions_of(state: &StateTx<'_>, account: Account, max: usize) -> Vec<SessionHeader> {
     let found = state.list_of::<u64>(NAME, &key(&[b"of/", &account.0]), max);
-    let header = |(place, _): (Vec<u8>, u64)| {
-        let (role, id) = place.split_first()?;
+    let header = |(suffix, _): (Vec<u8>, u64)| {
+        let (role, id) = suffix.split_first()?;
         // An account that is its own supplier is indexed twice.
         session(state, id).filter(|header| *role == APPLICATION || header.application != account.0[..])
     };

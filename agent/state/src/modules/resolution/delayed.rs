@@ -41,8 +41,8 @@ pub(super) fn change_voter(
 
 /// Returns the beat at which the earliest delayed change takes effect.
 pub(in crate::modules) fn delayed_until(state: &StateTx<'_>) -> Option<u64> {
-    let (place, _) = state.list_of::<Resolution>(NAME, DELAYED, 1).pop()?;
-    Some(u64::from_be_bytes(*place.first_chunk()?))
+    let (suffix, _) = state.list_of::<Resolution>(NAME, DELAYED, 1).pop()?;
+    Some(u64::from_be_bytes(*suffix.first_chunk()?))
 }
 
 /// Whether the delay of any change has passed.
@@ -53,9 +53,9 @@ pub(super) fn is_due(state: &StateTx<'_>, block: &BlockCtx<'_>) -> bool {
 /// Drops all delayed changes. A setup that names voters replaces all of them, and an earlier vote must not reinstate
 /// the replaced ones.
 pub(super) fn cancel_all(state: &mut StateTx<'_>) {
-    for (place, _) in state.list::<Resolution>(DELAYED, usize::MAX) {
-        state.remove(&key(&[DELAYED, &place]));
-        if let Some(until) = place.first_chunk() {
+    for (suffix, _) in state.list::<Resolution>(DELAYED, usize::MAX) {
+        state.remove(&key(&[DELAYED, &suffix]));
+        if let Some(until) = suffix.first_chunk() {
             voter_delay::release_clock(state, u64::from_be_bytes(*until));
         }
     }
@@ -64,14 +64,14 @@ pub(super) fn cancel_all(state: &mut StateTx<'_>) {
 /// Applies the changes whose delay has passed. A change that has become impossible, such as removing the last voter, is
 /// dropped.
 pub(super) fn apply_due(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
-    for (place, resolution) in state.list::<Resolution>(DELAYED, APPLIED_MAX) {
-        if place
+    for (suffix, resolution) in state.list::<Resolution>(DELAYED, APPLIED_MAX) {
+        if suffix
             .first_chunk()
             .is_none_or(|until| u64::from_be_bytes(*until) > block.beat)
         {
             return;
         }
-        state.remove(&key(&[DELAYED, &place]));
+        state.remove(&key(&[DELAYED, &suffix]));
         let _ = state.attempt(NAME, |state| builtin::apply_change(state, &resolution, block));
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn end_of_block(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     let voters = voters::voters(state);
     let ids = waiting
         .into_iter()
-        .map(|(place, ())| place[SINCE_BYTES..].to_vec());
+        .map(|(suffix, ())| suffix[SINCE_BYTES..].to_vec());
     let passed = ids.filter_map(|id| count(state, id, &voters, block));
     // Tally all resolutions before executing any, so that none changes the threshold of another.
     for passed in passed.collect::<Vec<_>>() {

@@ -37,8 +37,8 @@ const HOUR: u64 = 3_600_000;
 
 /// Returns the organisation's own release key.
 pub fn secret(organisation: &str) -> SigningKey {
-    let place = ORGS.iter().position(|name| *name == organisation);
-    let number = u8::try_from(place.expect("the organisation is in the channel")).unwrap();
+    let index = ORGS.iter().position(|name| *name == organisation);
+    let number = u8::try_from(index.expect("the organisation is in the channel")).unwrap();
     SigningKey::from_slice(&[number + 1; 32]).unwrap()
 }
 

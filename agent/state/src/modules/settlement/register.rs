@@ -82,8 +82,8 @@ pub(super) fn register(
         let id = &register.id;
         emit_event(state, (id, id), version, until, Kind::Registered(registered));
     }
-    for place in changed.subs {
-        let shown = &register.subs[place];
+    for index in changed.subs {
+        let shown = &register.subs[index];
         let registered = Registered {
             state: shown.state.clone(),
             sub: shown.sub.clone(),
@@ -134,7 +134,7 @@ fn take_newer(dispute: &mut Dispute, shown: SubmittedStates, id: &[u8]) -> State
         .collect();
     dispute.subs.retain(|sub| locked.contains(&sub.id));
     let mut changed = Vec::new();
-    for (place, sub) in shown.subs.into_iter().enumerate() {
+    for (index, sub) in shown.subs.into_iter().enumerate() {
         if !locked.contains(&sub.id) {
             continue;
         }
@@ -143,7 +143,7 @@ fn take_newer(dispute: &mut Dispute, shown: SubmittedStates, id: &[u8]) -> State
             Some(kept) => *kept = sub,
             None => dispute.subs.push(sub),
         }
-        changed.push(place);
+        changed.push(index);
     }
     StateChanges {
         ledger: is_newer,
