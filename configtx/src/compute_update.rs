@@ -4,9 +4,9 @@
 //! are ignored, so an operator only edits the content:
 //!
 //! ```text
-//! original ─┐                ┌─ read set:  what the update relies on, at the versions of the original
+//! original ─┐                ┌─ read set:  elements that the update depends on, at their original versions
 //!           ├─ differences ──┤
-//! updated  ─┘                └─ write set: what it changes, each at the next version; what is new at 0
+//! updated  ─┘                └─ write set: changed elements at the next version, new elements at version 0
 //! ```
 //!
 //! Serialized values are compared as bytes. Source: `docs/spec/tools.md` §3.4.

@@ -35,7 +35,7 @@ pub enum ConfigBlockError {
     #[error("config envelope: {0}")]
     ChannelId(#[from] ChannelIdError),
     /// The payload is not a `common.ConfigEnvelope`.
-    #[error("config envelope does not decode: {0}")]
+    #[error("cannot decode config envelope: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("config envelope has no config")]
     NoConfig,

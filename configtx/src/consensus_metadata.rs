@@ -21,7 +21,7 @@ pub const ETCDRAFT: &str = "etcdraft";
 /// Consensus type of BFT channels.
 pub const BFT: &str = "BFT";
 
-/// The consensus types beside [`BFT`] whose blocks carry the signatures of a quorum.
+/// The consensus types other than [`BFT`] whose blocks carry the signatures of a quorum.
 static QUORUM_TYPES: RwLock<Vec<&str>> = RwLock::new(Vec::new());
 
 /// Declares, for this process, that a quorum of the listed consenters signs each block of the consensus type `kind`. Registering
@@ -65,7 +65,7 @@ pub struct RaftMetadata {
 /// Timing and limits of a raft channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftOptions {
-    /// Length of a tick; above 0. A negative one, which only a committed config can have, counts as
+    /// The tick length, greater than 0. A negative value, which only a committed config can have, is replaced by
     /// [`TICK_INTERVAL_DEFAULT`].
     pub tick_interval: Duration,
     /// Ticks without a leader until a member campaigns; more than [`heartbeat_ticks`](Self::heartbeat_ticks).
@@ -88,7 +88,7 @@ pub enum ConsensusMetadataError {
     #[error("metadata of a solo channel must be empty")]
     SoloMetadata,
     /// The metadata is not an `etcdraft.ConfigMetadata`.
-    #[error("etcdraft metadata does not decode: {0}")]
+    #[error("cannot decode etcdraft metadata: {0}")]
     Decode(prost::DecodeError),
     #[error("etcdraft metadata has no options")]
     NoOptions,

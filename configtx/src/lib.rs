@@ -32,7 +32,7 @@
 //! All functions are pure. The crate uses no files, sockets, clocks or random numbers, and does not interpret consensus
 //! metadata beyond its own fields.
 
-// A module with parts is NAME/mod.rs.
+// Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod application_config;

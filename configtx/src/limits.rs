@@ -18,7 +18,7 @@ pub const UPDATE_SIGNED_BYTES_MAX: usize = 1 << 30;
 pub const GROUP_LEVELS_MAX: usize = 6;
 /// A config of any size may have this many groups.
 pub const GROUPS_FLOOR: usize = 50_000;
-/// More groups need this many bytes each. The certificate of an organisation alone is larger.
+/// Minimum config size per group above the floor. An organisation's certificate alone is larger.
 const GROUP_BYTES_MIN: usize = 256;
 
 /// Fields of a `common.ConfigUpdateEnvelope`.

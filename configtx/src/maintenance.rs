@@ -31,7 +31,7 @@ pub enum MaintenanceError {
     },
     /// The update changes something else together with the state.
     #[error(
-        "{found}: ConsensusType.State changes from {from} to {to}, and such an update may write nothing but \
+        "{found}: an update that changes ConsensusType.State from {from} to {to} may only write \
          /Channel/Orderer/ConsensusType"
     )]
     NotAlone {
@@ -48,8 +48,8 @@ pub enum MaintenanceError {
     },
     /// The type changes outside of maintenance.
     #[error(
-        "consensus type may change from {old:?} to {new:?} only while ConsensusType.State is STATE_MAINTENANCE \
-         before and after, it is {before} and {after}"
+        "changing the consensus type from {old:?} to {new:?} requires ConsensusType.State to be \
+         STATE_MAINTENANCE before and after the update, found {before} and {after}"
     )]
     OutsideMaintenance {
         old: String,
@@ -88,7 +88,7 @@ pub enum MaintenanceError {
     )]
     ConsenterMissing { host: String, port: u32 },
     /// This node would not order the channel under the new type.
-    #[error("this node does not order the channel after it migrates to {new}: {reason}")]
+    #[error("this node cannot order the channel after migration to {new}: {reason}")]
     NotOrdered { new: String, reason: String },
 }
 

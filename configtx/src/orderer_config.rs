@@ -108,7 +108,7 @@ impl OrdererConfig {
             keys::ORDERERS,
             keys::KAFKA_BROKERS,
         ])?;
-        // Left over from older channels and used nowhere, but it has to decode.
+        // An unused legacy value, which must still decode.
         group.value::<KafkaBrokers>(keys::KAFKA_BROKERS)?;
         Ok(Self {
             consensus_type: ConsensusType::from(group.value::<orderer::ConsensusType>(keys::CONSENSUS_TYPE)?),

@@ -22,7 +22,7 @@ pub enum StructureError {
         key: String,
     },
     /// A value that does not decode as the message type for its key.
-    #[error("value {path} does not decode: {source}")]
+    #[error("cannot decode value {path}: {source}")]
     Decode {
         path: String,
         source: prost::DecodeError,

@@ -13,7 +13,7 @@ pub enum TransitionError {
     #[error("the current config has an Application group, but the new one does not")]
     ApplicationGone,
     /// The consortiums group was added or removed.
-    #[error("group Consortiums may neither appear nor disappear")]
+    #[error("group Consortiums cannot be added or removed")]
     Consortiums,
     /// The consensus type changes, but the capabilities do not allow that.
     #[error(

@@ -5,8 +5,8 @@ use std::sync::{PoisonError, RwLock};
 
 use protos::{BlockNumber, SealedBlock};
 
-/// Up to this number of blocks, twice the bytes are allowed: large blocks become durable several at a time,
-/// and are only then read.
+/// The cache may use twice its size limit for up to this many blocks, because large blocks become durable in groups and
+/// are read only afterwards.
 const DOUBLE_BYTES_BLOCKS: usize = 4;
 
 /// The newest consecutive blocks of a channel, up to a size limit. Always includes the newest block.

@@ -379,7 +379,7 @@ mod tests {
             file.read_at(0, &mut bytes).unwrap();
             bytes
         };
-        // Two records in one file, and the second once more in its own.
+        // The first file has two records, and the second record also has a separate file.
         let file = folder.open(&file_name(BlockNumber(2))).unwrap();
         file.write_at(file.len().unwrap(), &[&bytes]).unwrap();
         let (blocks, others) = inspect(&disk);

@@ -39,7 +39,7 @@
 //! The crate uses no clocks, threads, async runtimes or signatures, and reads only a block's header and last config
 //! index.
 
-// A module with parts is NAME/mod.rs.
+// Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod archive;

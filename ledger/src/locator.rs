@@ -1,8 +1,8 @@
 //! Finds a block's record. The locations of the newest blocks are in memory. For an older block, the scan starts at the
 //! nearest preceding record among:
 //!
-//! * the entries of the [`Index`], which has one fewer than [`STRIDE_BLOCKS`](crate::index::STRIDE_BLOCKS) blocks
-//!   earlier;
+//! * the entries of the [`Index`], the nearest of which is fewer than [`STRIDE_BLOCKS`](crate::index::STRIDE_BLOCKS)
+//!   blocks earlier;
 //! * the recently read blocks, so that sequential reads skip nothing; and
 //! * the beginning of its segment file, which exists even if the index fails.
 
@@ -26,7 +26,7 @@ const RECENT_READS_MAX: usize = 64;
 pub(crate) struct RecordLocator {
     channel: ChannelId,
     index: Arc<dyn Index>,
-    /// Blocks before this one are in no segment file.
+    /// Blocks before this one are not in any segment file.
     first: AtomicU64,
     newest: RwLock<RecentLocations>,
     /// The positions after recently read blocks, with the most recent at the back.
@@ -151,7 +151,8 @@ impl RecordLocator {
         self.segments_around(number).0
     }
 
-    /// First block of the segment file that holds block `number`, and that of the next file, if there is one.
+    /// Returns the first block of the segment file that contains block `number`, and the first block of the next file,
+    /// if any.
     pub(crate) fn segments_around(&self, number: BlockNumber) -> (BlockNumber, Option<BlockNumber>) {
         let newest = self.newest.read().unwrap_or_else(PoisonError::into_inner);
         let after = newest.segments.partition_point(|first| *first <= number);

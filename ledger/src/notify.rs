@@ -32,7 +32,7 @@ pub type DamageWatcher = Box<dyn Fn(UnreadableBlock) + Send + Sync>;
 
 type Watcher<T> = Box<dyn Fn(T) + Send + Sync>;
 
-/// The watchers of one channel. They stay as long as the channel is open.
+/// The watchers of one channel, which remain registered while the channel is open.
 pub(crate) struct Watchers<T>(RwLock<Vec<Watcher<T>>>);
 
 impl<T> Default for Watchers<T> {

@@ -364,7 +364,7 @@ impl BlockReader {
         self.height().tip().map_or(Ok(None), |number| self.get(number))
     }
 
-    /// The blocks from `first` on, up to the height at each step. Ends after an error.
+    /// Iterates over the blocks starting at `first`, up to the current height at each step. Stops after an error.
     pub fn iter(&self, first: BlockNumber) -> Blocks {
         Blocks {
             reader: self.clone(),

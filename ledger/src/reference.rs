@@ -43,12 +43,12 @@ pub enum ReferenceError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordProblem {
     /// The record's parts do not match its length.
-    #[error("the record does not decode")]
+    #[error("cannot decode the record")]
     Malformed,
     /// The record extends past the end of a file that is not the last one.
     #[error("the file ends inside the record")]
     Short,
-    #[error("holds another block")]
+    #[error("the record contains a different block")]
     WrongNumber,
     #[error("previous hash is not the header hash of the block before it")]
     BrokenLink,

@@ -148,11 +148,14 @@ fn a_removed_file_stays_readable(disk: &Arc<dyn Directory>) {
 
 fn folders_nest(disk: &Arc<dyn Directory>) {
     let outer = disk.folder("outer").expect("folder");
-    let inner = outer.folder("inner").expect("folder in it");
+    let inner = outer.folder("inner").expect("create subfolder");
     inner.create("f").expect("create");
-    let same = disk.folder("outer").expect("folder again").folder("inner");
-    assert_eq!(same.expect("folder in it again").list().expect("list").len(), 1);
-    assert!(outer.remove_folder("inner").is_err(), "removed with a file in it");
+    let same = disk.folder("outer").expect("reopen folder").folder("inner");
+    assert_eq!(same.expect("reopen subfolder").list().expect("list").len(), 1);
+    assert!(
+        outer.remove_folder("inner").is_err(),
+        "a non-empty folder was removed"
+    );
     inner.remove_file("f").expect("remove");
     outer.remove_folder("inner").expect("remove folder");
     assert!(outer.list().expect("list").is_empty());
@@ -173,7 +176,7 @@ fn chain(count: u64) -> Vec<SealedBlock> {
         let len = usize::try_from(number).expect("small number") * 10;
         let entry = Bytes::from(vec![1; len]);
         let block = protos::block::next(BlockNumber(number), &previous, vec![entry]);
-        let sealed = SealedBlock::seal(&block).expect("it has a header");
+        let sealed = SealedBlock::seal(&block).expect("the block has a header");
         previous = *sealed.hash();
         sealed
     };
@@ -231,7 +234,10 @@ fn removed_channel_can_be_recreated(disk: &Arc<dyn Directory>) {
     assert!(factory.remove(&name).is_err(), "removed while open");
     drop(store);
     factory.remove(&name).expect("remove");
-    assert!(reader.get(BlockNumber(0)).is_err(), "removed, and still there");
+    assert!(
+        reader.get(BlockNumber(0)).is_err(),
+        "a removed channel is still readable"
+    );
     assert!(factory.channels().is_empty());
     assert!(factory.remove(&name).is_err(), "removed twice");
     let mut store = factory.open_channel(&name).expect("reopen");

@@ -340,7 +340,7 @@ fn arbitrary_segment_content_yields_chain_or_error() {
     );
 }
 
-/// Overwrites, cuts, lengthens or removes a segment file.
+/// Overwrites, truncates, extends or removes a segment file.
 fn corrupt_segment(world: &mut World) {
     let folder = world.disk.root().folder("chains").unwrap().folder("one").unwrap();
     let files = folder.list().unwrap();

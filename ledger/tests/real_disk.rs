@@ -26,7 +26,7 @@ fn open(location: &Path) -> LedgerFactory {
     LedgerFactory::open(options(location)).unwrap()
 }
 
-/// Appends `count` blocks of 100 bytes and a bit, in groups of ten.
+/// Appends `count` blocks of just over 100 bytes, in groups of ten.
 fn grow(store: &mut BlockStore, count: u64) {
     let tip = store.reader().tip().unwrap();
     let mut previous = tip.map_or([0; 32], |block| *block.hash());
@@ -59,7 +59,7 @@ fn the_real_disk_passes_the_suite() {
 }
 
 #[test]
-fn a_reopened_folder_reads_nothing_again() {
+fn reopening_a_folder_rereads_no_blocks() {
     let folder = tempfile::tempdir().unwrap();
     for round in 1..4 {
         let factory = open(folder.path());
@@ -172,7 +172,7 @@ fn fabric_channel_folder_is_rejected_unchanged() {
         assert_eq!(factory.channels(), [channel("theirs")]);
         let text = factory.open_channel(&channel("theirs")).unwrap_err().to_string();
         assert!(
-            text.contains("chains/theirs/blockfile_000000 is a block file of the reference"),
+            text.contains("chains/theirs/blockfile_000000 is a Fabric block file"),
             "{text}"
         );
         assert!(matches!(

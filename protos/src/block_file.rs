@@ -3,7 +3,7 @@
 //! ```text
 //! record = length, header, data, metadata      length: bytes of what follows it
 //! header = number, data hash, previous hash    numbers: base 128, least significant group first
-//! data, metadata = count, then each entry      hashes, entries: a length and so many bytes
+//! data, metadata = count, then each entry      hashes, entries: length-prefixed bytes
 //! ```
 //!
 //! There is no file header and no checksum; an absent previous hash has the length 0. Source: `docs/spec/dropin.md` §6.1.

@@ -66,12 +66,12 @@ pub struct Opened {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// The message is not a valid envelope.
-    #[error("envelope does not decode: {0}")]
+    #[error("cannot decode envelope: {0}")]
     Envelope(prost::DecodeError),
     #[error("envelope has no payload")]
     NoPayload,
     /// The payload is not a valid `common.Payload`.
-    #[error("payload does not decode: {0}")]
+    #[error("cannot decode payload: {0}")]
     Payload(prost::DecodeError),
     /// The payload has no header.
     #[error("payload has no header")]
@@ -80,7 +80,7 @@ pub enum OpenError {
     #[error("payload header has no channel header")]
     NoChannelHeader,
     /// The channel header is not a valid `common.ChannelHeader`.
-    #[error("channel header does not decode: {0}")]
+    #[error("cannot decode channel header: {0}")]
     ChannelHeader(prost::DecodeError),
 }
 
@@ -198,10 +198,10 @@ impl Fields {
         Ok(fields)
     }
 
-    fn add_unknown(&mut self, place: Range<usize>) {
+    fn add_unknown(&mut self, range: Range<usize>) {
         match self.unknown.last_mut() {
-            Some(before) if before.end == place.start => before.end = place.end,
-            _ => self.unknown.push(place),
+            Some(before) if before.end == range.start => before.end = range.end,
+            _ => self.unknown.push(range),
         }
     }
 
@@ -225,7 +225,7 @@ impl Fields {
                 out.put_slice(content);
             }
         }
-        let unknown = self.unknown.iter().map(|place| &received[place.clone()]);
+        let unknown = self.unknown.iter().map(|range| &received[range.clone()]);
         unknown.for_each(|fields| out.put_slice(fields));
         out.freeze()
     }

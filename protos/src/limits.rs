@@ -10,7 +10,8 @@ use prost::{DecodeError, Message};
 
 /// The number of elements that a list may always have, regardless of its size.
 pub const LIST_ELEMENTS_FLOOR: usize = 250_000;
-/// Longer lists need this many bytes for each element. Envelopes and signatures are all larger, so valid blocks always pass.
+/// Minimum size per element for lists above the floor. Envelopes and signatures are all larger, so valid blocks always
+/// pass.
 const ELEMENT_BYTES_MIN: usize = 16;
 
 /// An input is larger than its limit.

@@ -34,7 +34,7 @@ pub fn serialized_identity(consenter: &Consenter) -> Vec<u8> {
     identity.encode_to_vec()
 }
 
-/// The policy `BlockValidation` that a channel with these consenters must have, byte for byte: a quorum of
+/// Returns the `BlockValidation` policy that a channel with these consenters must have, byte for byte: a quorum of
 /// exactly these identities, in configured order.
 pub fn block_validation_policy(consenters: &[Consenter]) -> Policy {
     let indexes = 0..i32::try_from(consenters.len()).unwrap_or(i32::MAX);

@@ -30,12 +30,12 @@ pub fn made_together(views: &[Option<u64>]) -> Vec<Vec<usize>> {
     if known.len() < 2 {
         return vec![(0..views.len()).collect()];
     }
-    let places = |view: &u64| {
+    let indexes = |view: &u64| {
         let all = views.iter().enumerate();
         let counts = all.filter(|(_, other)| other.is_none_or(|other| other == *view));
-        counts.map(|(place, _)| place).collect()
+        counts.map(|(position, _)| position).collect()
     };
-    known.into_iter().map(places).collect()
+    known.into_iter().map(indexes).collect()
 }
 
 #[cfg(test)]

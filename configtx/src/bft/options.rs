@@ -12,7 +12,7 @@ const BATCH_BYTES_MIN: u64 = 10_240;
 /// An error in the options of a BFT channel. Options are named as in the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BftOptionsError {
-    #[error("BFT options do not decode: {0}")]
+    #[error("cannot decode BFT options: {0}")]
     Decode(prost::DecodeError),
     #[error("BFT option {option}: {source}")]
     Duration {

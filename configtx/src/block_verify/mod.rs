@@ -3,7 +3,7 @@
 //! ```text
 //! verify_block = verify_link        number and previous hash
 //!              + verify_content     metadata slots, well-formed data, data hash
-//!              + verify_signatures  policy BlockValidation of the config in force before the block
+//!              + verify_signatures  policy BlockValidation of the config that applies before the block
 //! ```
 //!
 //! Blocks from other nodes (in catch-up, onboarding and clients) must pass all three. After a config block, its
@@ -54,7 +54,7 @@ pub enum BlockVerifyError {
         source: MetadataError,
     },
     /// A signature's header cannot be read, which makes the block invalid whatever the other signatures are.
-    #[error("block {number}: header of signature {index} does not decode: {source}")]
+    #[error("block {number}: cannot decode the header of signature {index}: {source}")]
     SignatureHeader {
         number: BlockNumber,
         /// Zero-based index of the signature.
@@ -149,8 +149,8 @@ fn listed_consenters(block: &Block) -> Option<Vec<Consenter>> {
     )
 }
 
-/// The form in which a verified block is stored: slot 0 is `proof`. With `has_quorum` the other slots, which no signature covers, are
-/// rebuilt too. A block without such additions keeps its bytes.
+/// Returns a verified block in its stored form, with `proof` in slot 0. With `has_quorum`, the other slots, which are
+/// unsigned, are also rebuilt. A block without additions keeps its bytes.
 pub(crate) fn without_additions(
     received: &SealedBlock,
     mut block: Block,

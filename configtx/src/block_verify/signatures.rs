@@ -19,7 +19,7 @@ use crate::{Bundle, bft};
 
 /// A block has at most one signature of each consenter. The margin lets other software add its own.
 const SIGNATURES_PER_CONSENTER_MAX: usize = 4;
-/// The limit for small channels, and for those whose config has no BFT consenters.
+/// The limit for small channels and for channels without BFT consenters.
 const SIGNATURES_MAX_FLOOR: usize = 64;
 
 /// A metadata slot whose signatures are counted but not decoded, which needs no memory.
@@ -104,7 +104,7 @@ pub(super) fn proof(
     })
 }
 
-/// A slot that is missing or does not decode passes here, and fails when it is decoded.
+/// A missing or undecodable slot passes this check and fails later, during decoding.
 fn check_count(block: &Block, bundle: &Bundle) -> Result<(), PolicyError> {
     let slot = block.metadata.as_ref();
     let slot = slot.and_then(|slots| slots.metadata.get(SLOT_SIGNATURES));
@@ -134,8 +134,8 @@ fn satisfying<'a>(checked: &'a [Checked], bundle: &Bundle) -> Result<Vec<&'a Che
     })?;
     let views: Vec<_> = checked.iter().map(|one| one.made_for).collect();
     let mut verdict = Ok(Vec::new());
-    for places in bft::made_together(&views) {
-        let together: Vec<_> = places.into_iter().map(|place| &checked[place]).collect();
+    for positions in bft::made_together(&views) {
+        let together: Vec<_> = positions.into_iter().map(|position| &checked[position]).collect();
         verdict = evaluate(policy, &together);
         if verdict.is_ok() {
             break;

@@ -15,7 +15,7 @@ pub enum BundleError {
     #[error("config has no channel group")]
     NoChannelGroup,
     /// Capabilities without the value `Capabilities` in the orderer group.
-    #[error("capabilities of group {group} need capabilities of the Orderer group first")]
+    #[error("capabilities in group {group} require capabilities in the Orderer group")]
     CapabilitiesWithoutOrderer { group: &'static str },
     /// A group, a value or an MSP is invalid. Tools match the prefix of this message.
     #[error("initializing channelconfig failed: {0}")]

@@ -33,7 +33,7 @@ fn put<M: Message>(group: &mut ConfigGroup, key: &str, value: &M) {
     group.values.insert(key.to_owned(), value);
 }
 
-/// The error of raft-three's config after `change` to its channel group.
+/// Returns the error for the raft-three config after `change` is applied to its channel group.
 fn refused(change: impl FnOnce(&mut ConfigGroup)) -> String {
     let mut read = raft_three();
     change(read.config.channel_group.as_mut().unwrap());
@@ -152,14 +152,14 @@ fn channel_group_violations_are_reported() {
         ),
         (
             refused(|root| drop(orderer(root).values.remove(keys::CAPABILITIES))),
-            "capabilities of group Channel need",
+            "capabilities in group Channel require",
         ),
         (
             refused(|root| {
                 orderer(root).values.remove(keys::CAPABILITIES);
                 root.values.remove(keys::CAPABILITIES);
             }),
-            "capabilities of group Application need",
+            "capabilities in group Application require",
         ),
     ];
     for (found, expected) in cases {
@@ -211,7 +211,7 @@ fn orderer_group_violations_are_reported() {
                 };
                 orderer(root).values.insert(keys::KAFKA_BROKERS.into(), broken);
             }),
-            "value /Channel/Orderer/KafkaBrokers does not decode",
+            "cannot decode value /Channel/Orderer/KafkaBrokers",
         ),
         (
             refused(|root| {
@@ -346,9 +346,9 @@ proptest! {
     #[test]
     fn corrupt_config_block_never_panics(damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)) {
         let mut bytes = vector_bytes("ecdsa/blocks/raft-one.block").to_vec();
-        for (place, value) in damage {
-            let place = place.index(bytes.len());
-            bytes[place] = value;
+        for (position, value) in damage {
+            let position = position.index(bytes.len());
+            bytes[position] = value;
         }
         if let Ok(block) = Block::decode(&bytes[..]) {
             let _ = Bundle::from_block(&block);

@@ -1,7 +1,7 @@
 //! Verifies a chain of blocks in order, each against the previous block and the current config.
 //!
 //! ```text
-//! block ──> ChainVerifier: link, config in force, next config ──> CheckedBlock: content, signatures
+//! block ──> ChainVerifier: link, current config,  next config ──> CheckedBlock: content, signatures
 //!           in the order of the chain                             on any thread
 //! ```
 //!

@@ -145,7 +145,7 @@ fn signed_config_that_contradicts_its_update_is_rejected() {
     assert!(
         error
             .to_string()
-            .contains("config differs from what its last update gives")
+            .contains("config does not match the result of its last update")
     );
     assert!(verifier.check(&first("3s")).unwrap().is_some());
 }
@@ -176,7 +176,7 @@ fn last_config_index_confirms_known_config_after_gap() {
     assert!(taken.faults.is_empty(), "{:?}", taken.faults);
 }
 
-/// `block` after `change` of slot 0 and of the list of slots.
+/// Returns `block` with `change` applied to slot 0 and to the list of slots.
 fn altered(block: &SealedBlock, change: impl FnOnce(&mut Metadata, &mut Vec<Bytes>)) -> SealedBlock {
     let mut block = block.decode().unwrap();
     let slots = &mut block.metadata.as_mut().unwrap().metadata;

@@ -155,8 +155,8 @@ pub enum GenesisError {
     NoApplication,
     /// Channel-wide addresses with capability `V3_0`.
     #[error(
-        "/Channel/OrdererAddresses: channel capability V3_0 allows no addresses for the whole channel \
-         ({addresses}): give each orderer organisation endpoints"
+        "/Channel/OrdererAddresses: channel capability V3_0 does not allow channel-wide addresses \
+         ({addresses}); set endpoints for each orderer organisation instead"
     )]
     GlobalAddresses {
         /// The configured addresses.

@@ -267,8 +267,8 @@ fn incomplete_profile_reports_missing_part() {
         (|p| p.application = None, "the profile has no Application section"),
         (
             |p| p.orderer.addresses.push("o:1".into()),
-            "/Channel/OrdererAddresses: channel capability V3_0 allows no addresses for the whole channel (o:1): \
-             give each orderer organisation endpoints",
+            "/Channel/OrdererAddresses: channel capability V3_0 does not allow channel-wide addresses (o:1); \
+             set endpoints for each orderer organisation instead",
         ),
         (
             |p| p.orderer.organizations[0].endpoints.clear(),

@@ -64,7 +64,7 @@ pub enum LinkFault {
     #[error("has expired or is not yet valid")]
     OutsideValidity,
     /// Its name constraints exclude a name below it.
-    #[error("does not permit a name below it")]
+    #[error("has name constraints that the chain violates")]
     Name,
     /// Its path length is exceeded.
     #[error("has a path length limit that the chain exceeds")]
@@ -348,11 +348,11 @@ fn is_unconstrained_host(chain: &Chain) -> bool {
 /// Letters, digits, `-` (not first), `_` and `:` between periods; the first label may be `*`.
 fn looks_like_host(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
-    let legal = |(place, byte): (usize, u8)| {
-        byte.is_ascii_alphanumeric() || byte == b'-' && place > 0 || byte == b'_' || byte == b':'
+    let legal = |(position, byte): (usize, u8)| {
+        byte.is_ascii_alphanumeric() || byte == b'-' && position > 0 || byte == b'_' || byte == b':'
     };
-    name.split('.').enumerate().all(|(place, label)| {
-        !label.is_empty() && (place == 0 && label == "*" || label.bytes().enumerate().all(legal))
+    name.split('.').enumerate().all(|(position, label)| {
+        !label.is_empty() && (position == 0 && label == "*" || label.bytes().enumerate().all(legal))
     })
 }
 

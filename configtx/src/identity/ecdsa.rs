@@ -158,14 +158,14 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// Compares a number without leading zeros with one that may have them.
+/// Compares `number`, which has no leading zeros, with `bound`, which may have them.
 fn at_most(number: &[u8], bound: &[u8]) -> bool {
     let start = bound.iter().position(|digit| *digit != 0).unwrap_or(bound.len());
     let bound = &bound[start..];
     number.len() < bound.len() || number.len() == bound.len() && number <= bound
 }
 
-/// `from - number`, as long as `from`. `None` when negative.
+/// Returns `from - number` with the length of `from`, or `None` if the result is negative.
 fn difference(from: &[u8], number: &[u8]) -> Option<Vec<u8>> {
     if !at_most(number, from) {
         return None;
@@ -173,10 +173,10 @@ fn difference(from: &[u8], number: &[u8]) -> Option<Vec<u8>> {
     let mut out = from.to_vec();
     let mut borrow = false;
     let digits = number.iter().rev().copied().chain(std::iter::repeat(0));
-    for (place, digit) in out.iter_mut().rev().zip(digits) {
-        let (rest, under) = place.overflowing_sub(digit);
+    for (out_digit, digit) in out.iter_mut().rev().zip(digits) {
+        let (rest, under) = out_digit.overflowing_sub(digit);
         let (rest, under_again) = rest.overflowing_sub(u8::from(borrow));
-        *place = rest;
+        *out_digit = rest;
         borrow = under || under_again;
     }
     Some(out)
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn fixed_form_pads_and_refuses_what_is_too_long() {
+    fn fixed_form_is_padded_and_rejects_oversized_numbers() {
         let fixed = Pair { r: &[1], s: &[2, 3] }.to_fixed(Curve::P224).unwrap();
         assert_eq!((fixed.len(), fixed[27], &fixed[54..]), (56, 1, &[2, 3][..]));
         assert!(Pair { r: &[1; 29], s: &[1] }.to_fixed(Curve::P224).is_none());

@@ -83,7 +83,7 @@ impl Extensions {
         Ok(read)
     }
 
-    /// False when the extension, or something in it, is not understood.
+    /// Returns false if the extension or part of it is unsupported.
     fn take(&mut self, extension: &X509Extension<'_>) -> Result<bool, CertificateError> {
         let malformed = || CertificateError::MalformedExtension {
             oid: extension.oid.to_id_string(),

@@ -18,7 +18,7 @@ pub trait ExternalKey: Debug + Send + Sync {
 
 /// An error from signing with an [`ExternalKey`]. A retry may succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the HSM does not sign: {reason}")]
+#[error("HSM signing failed: {reason}")]
 pub struct SignError {
     reason: String,
 }

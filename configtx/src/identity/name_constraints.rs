@@ -64,7 +64,7 @@ struct Subtrees {
 #[derive(Debug)]
 struct Network {
     base: Box<[u8]>,
-    /// As long as `base`; its one bits come first.
+    /// A prefix mask with the same length as `base`.
     mask: Box<[u8]>,
 }
 
@@ -135,14 +135,14 @@ impl Subtrees {
     }
 }
 
-/// A domain, with a leading period when only names below it are meant.
+/// Parses a domain. A leading period matches subdomains only.
 fn domain_tree(name: &str) -> Option<String> {
     labels(name.strip_prefix('.').unwrap_or(name))?;
     ascii(name)
 }
 
 impl Network {
-    /// `None` unless the mask's one bits come first.
+    /// Returns `None` unless the mask is a prefix mask.
     fn read(range: &[u8]) -> Option<Self> {
         if !matches!(range.len(), 8 | 32) {
             return None;

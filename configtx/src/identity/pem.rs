@@ -82,7 +82,7 @@ impl<'a> Body<'a> {
         }
         let content = decode(base64);
         if content.is_none() {
-            self.parts = None; // no other label makes it readable
+            self.parts = None; // the body is invalid with any label
         }
         content
     }

@@ -23,7 +23,7 @@ impl Policy {
         match identities.iter().find(is_unfit) {
             Some(unfit) => misfit(unfit, &asked),
             None => format!(
-                "{} of {given} signatures count, and more are needed",
+                "only {} of {given} signatures were accepted, and more are required",
                 identities.len()
             ),
         }
@@ -40,7 +40,7 @@ impl Policy {
         asked
     }
 
-    /// Adds its principals, or those of its sub-policies.
+    /// Adds the principals of the policy or of its sub-policies.
     fn add_principals<'a>(&'a self, asked: &mut Vec<&'a Principal>) {
         match &self.rule {
             Rule::Signature(rule) => rule.add_asked(asked),
@@ -76,10 +76,10 @@ fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
         roles = listed(asked.iter().map(ToString::to_string));
     }
     if roles.is_empty() {
-        return "nobody can satisfy it".to_owned();
+        return "no identity can satisfy it".to_owned();
     }
     let hint = if lacks_node_ous {
-        "; NodeOUs are not enabled in its MSP, so an OU gives no role"
+        "; NodeOUs are not enabled in its MSP, so OUs do not map to roles"
     } else {
         ""
     };

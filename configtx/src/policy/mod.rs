@@ -47,7 +47,7 @@ pub enum PolicyError {
     #[error("policy {policy} is not satisfied: {reason}")]
     NotSatisfied {
         policy: String,
-        /// What the signers lack.
+        /// The reason that the signers are insufficient.
         reason: String,
     },
     /// There is no such policy, so it is never satisfied.

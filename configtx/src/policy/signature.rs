@@ -49,7 +49,7 @@ impl SignaturePolicy {
         Ok(Self { principals, rule })
     }
 
-    /// Its principals, used or not.
+    /// All principals of the policy, including unused ones.
     pub(super) fn principals(&self) -> &[Principal] {
         &self.principals
     }
@@ -110,7 +110,7 @@ impl fmt::Display for SignaturePolicy {
 }
 
 impl Rule {
-    /// Indices of the principals that it names.
+    /// Returns the indices of the principals that the rule refers to.
     fn principals(&self) -> Vec<usize> {
         match self {
             Self::SignedBy(index) => vec![*index],
@@ -154,6 +154,6 @@ impl UsedIdentities {
     fn give_back(&mut self, keep: usize) {
         self.order
             .drain(keep..)
-            .for_each(|place| self.used[place] = false);
+            .for_each(|position| self.used[position] = false);
     }
 }

@@ -74,7 +74,7 @@ impl std::fmt::Display for SignerName {
 }
 
 impl PolicyState {
-    /// The signers that count for the policy, or for one below it; each once.
+    /// Returns the distinct signers that count towards the policy or its sub-policies.
     pub fn signed(&self) -> Vec<SignerName> {
         let mut names = match &self.asks {
             Asks::Signatures { signed, .. } => signed.clone(),
@@ -85,7 +85,7 @@ impl PolicyState {
         names
     }
 
-    /// The principals whose signatures are still needed; each once, none when it is satisfied.
+    /// Returns the distinct principals whose signatures are still needed. Empty if the policy is satisfied.
     pub fn could_sign(&self) -> Vec<String> {
         if self.satisfied {
             return Vec::new();

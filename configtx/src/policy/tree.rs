@@ -39,19 +39,19 @@ pub enum PolicyFault {
     #[error("is empty")]
     Missing,
     /// Neither a signature nor an implicit meta policy.
-    #[error("has type {found}; only 1 (signature) and 3 (implicit meta) are known")]
+    #[error("has unsupported type {found}, expected 1 (signature) or 3 (implicit meta)")]
     Type { found: i32 },
     /// Its value does not decode.
-    #[error("does not decode")]
+    #[error("cannot be decoded")]
     Malformed,
     /// Only version 0 exists.
-    #[error("has version {found}, only 0 is known")]
+    #[error("has unsupported version {found}, expected 0")]
     Version { found: i32 },
     /// A rule at some level has no type.
     #[error("has an empty rule")]
     NoRule,
     /// A rule refers to a principal index that is out of range.
-    #[error("names principal {index} of {principals}")]
+    #[error("refers to principal {index}, but has only {principals}")]
     Index { index: i32, principals: usize },
 }
 
@@ -66,8 +66,8 @@ impl PolicyTree {
         find(&self.table, ROOT, name)
     }
 
-    /// The policy that `name` means in the group at `group` (such as `/Channel/Orderer`): absolute names start
-    /// at the root, relative ones at the group.
+    /// Resolves `name` in the group at `group` (such as `/Channel/Orderer`). Absolute names start at the root, and
+    /// relative names at the group.
     pub fn resolve(&self, group: &str, name: &str) -> Option<&Arc<Policy>> {
         if name.is_empty() || name.starts_with('/') {
             return self.get(name);

@@ -25,7 +25,8 @@ use grammar::Parser;
 
 /// Maximum nesting depth of gates.
 ///
-/// Nodes read at most 100 nested messages, and each gate is two of them: no node could join a channel with deeper ones.
+/// Nodes decode at most 100 nested messages, and each gate uses two, so no node could join a channel with deeper
+/// nesting.
 pub const GATES_NESTED_MAX: usize = 32;
 
 /// Maximum number of characters of a rule shown in an error.
@@ -77,8 +78,8 @@ pub enum Fault {
     /// A gate has no arguments.
     #[error("a gate needs at least one principal or gate in it")]
     Empty,
-    /// More signatures than could ever be given.
-    #[error("{n} of {arguments} can never be met")]
+    /// The gate requires more signatures than it has arguments.
+    #[error("{n} of {arguments} can never be satisfied")]
     TooMany {
         /// The required number.
         n: u32,

@@ -76,7 +76,7 @@ fn invalid_rule_is_rejected_with_its_column() {
         ("OR()", 5, "a gate needs at least one"),
         ("OutOf(1)", 8, "expected , after the number, found ')'"),
         ("OutOf(1,)", 10, "a gate needs at least one"),
-        ("OutOf(3, 'A.admin')", 20, "3 of 1 can never be met"),
+        ("OutOf(3, 'A.admin')", 20, "3 of 1 can never be satisfied"),
         ("OutOf(-1, 'A.admin')", 7, "expected a number, found '-'"),
         ("OutOf('+1', 'A.admin')", 7, "expected a number"),
         ("OutOf(4294967296, 'A.admin')", 7, "expected a number"),

@@ -13,7 +13,7 @@ const SHOWN_MAX: usize = 3;
 /// An error from applying an update. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError {
-    #[error("{what} does not decode: {source}")]
+    #[error("cannot decode {what}: {source}")]
     Decode {
         what: &'static str,
         source: prost::DecodeError,
@@ -70,7 +70,7 @@ pub enum UpdateError {
     },
     /// The header of a config signature cannot be read, which makes the update invalid whatever the other signatures
     /// are.
-    #[error("header of config signature {index} does not decode: {source}")]
+    #[error("cannot decode the header of config signature {index}: {source}")]
     SignatureHeader {
         /// Zero-based index of the signature.
         index: usize,
@@ -152,7 +152,7 @@ impl fmt::Display for Denied {
             write!(f, " and {more} more")?;
         }
         let (counted, given) = (self.counted.len(), self.given);
-        write!(f, "; {counted} of {given} config signatures count")?;
+        write!(f, "; {counted} of {given} config signatures accepted")?;
         if counted > 0 {
             let names: Vec<_> = self.counted.iter().map(SignerName::to_string).collect();
             write!(f, ": {}", names.join(", "))?;

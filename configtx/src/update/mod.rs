@@ -105,12 +105,13 @@ impl Update {
         })
     }
 
-    /// [`read`](Self::read) and [`apply`](Self::apply) for an update of any size. Unless its signatures authorise a change, it
-    /// takes no more memory than the current config.
+    /// Combines [`read`](Self::read) and [`apply`](Self::apply) for an update of any size. Uses no more memory than the
+    /// current config unless the signatures authorise a change.
     ///
-    /// Policies govern only elements that exist, and a new element is lost unless an existing group changes to list it. So a large
-    /// update is first decoded without its new elements. If the rest changes nothing, that is the result, with one lost element.
-    /// That result can differ from that of `apply`, so the caller must refuse an outcome with lost elements.
+    /// Policies govern only existing elements, and a new element is lost unless an existing group changes to list it. A
+    /// large update is therefore first decoded without its new elements. If the remainder changes nothing, the outcome
+    /// is the unchanged config with one lost element. This can differ from the outcome of `apply`, so the caller must
+    /// reject an outcome with lost elements.
     pub fn read_and_apply(data: Bytes, current: &Bundle) -> Result<(Self, Outcome), UpdateError> {
         let signed = signed_part(&data)?;
         let is_large = check_elements(&signed, usize::MAX, SMALL_ELEMENTS_MAX).is_err()

@@ -68,7 +68,7 @@ pub enum ProposeError {
 pub enum IntakeRefusal {
     /// Elements would be lost, so that any client could cause blocks that change nothing.
     #[error(
-        "{} would be lost: the write set adds it below a group that does not rise in version",
+        "{} would be lost: the write set adds it to a group whose version is not incremented",
         list(elements)
     )]
     Lost {
@@ -76,13 +76,13 @@ pub enum IntakeRefusal {
         elements: Vec<Key>,
     },
     /// This node would drop a field that other nodes keep, so their configs would differ.
-    #[error("{field} is not known to this node, so it cannot compute the new config")]
+    #[error("cannot compute the new config: {field} is not known to this node")]
     UnknownField {
         /// The field, in the update or in the current config block.
         field: UnknownField,
     },
     /// An Idemix signer whose proof is for another pseudonym.
-    #[error("a signer of the update is refused: {0}")]
+    #[error("invalid signer of the update: {0}")]
     Signer(#[source] IdentityError),
     /// An implicit policy with an unknown rule.
     #[error("policy {policy} has a rule other than ANY, ALL and MAJORITY")]
@@ -121,7 +121,7 @@ pub enum CommitError {
     #[error("last update: {0}")]
     Update(#[from] UpdateError),
     /// The last update produces a different config.
-    #[error("config differs from what its last update gives in {}", list(elements))]
+    #[error("config does not match the result of its last update in {}", list(elements))]
     Differs {
         /// The differing elements. Empty if the flattened trees are equal but the nested ones are not.
         elements: Vec<Key>,
@@ -137,7 +137,7 @@ pub enum CommitError {
 /// severity. The consenter's checks are not included.
 pub fn propose_config_update(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
     let (update, outcome) = Update::read_and_apply(data, current)?;
-    // First, since lost elements need no signatures, and a bundle is expensive.
+    // Checked first, because lost elements need no signatures and building a bundle is expensive.
     refuse_loss(&update, outcome.lost, current)?;
     if current.msps().has_idemix() {
         let signers = update.signers(current.msps())?.accepted;

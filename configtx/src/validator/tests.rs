@@ -73,7 +73,7 @@ fn config_that_contradicts_its_update_fails_commit() {
     });
     assert_eq!(
         error.unwrap_err(),
-        "config differs from what its last update gives in group /Channel/Orderer, value /Channel/Orderer/BatchSize, \
+        "config does not match the result of its last update in group /Channel/Orderer, value /Channel/Orderer/BatchSize, \
          value /Channel/Orderer/BatchTimeout"
     );
 }
@@ -114,8 +114,8 @@ fn lost_element_fails_intake_but_commits() {
         .insert("Orphan".to_owned(), policy);
     assert_eq!(
         propose(&current, &update).unwrap_err().to_string(),
-        "policy /Channel/Orderer/Orphan would be lost: the write set adds it below a group that does not rise in \
-         version"
+        "policy /Channel/Orderer/Orphan would be lost: the write set adds it to a group whose version is not \
+         incremented"
     );
     assert!(commit(&current, &update, |_| {}).is_ok());
 }
@@ -214,7 +214,7 @@ fn unknown_field_fails_intake() {
     let error = propose_config_update(&current, data.clone()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "field 99 in config update/write_set is not known to this node, so it cannot compute the new config"
+        "cannot compute the new config: field 99 in config update/write_set is not known to this node"
     );
     let config = Update::read(data.clone())
         .unwrap()

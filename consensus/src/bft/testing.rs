@@ -69,7 +69,7 @@ impl Revalidate for FailingHsm {
     }
 
     fn revalidate_config(&self, _: &Envelope, _: &Members) -> Result<Envelope, RevalidateError> {
-        let reason = "the HSM does not sign".to_owned();
+        let reason = "HSM signing failed".to_owned();
         Err(RevalidateError { reason })
     }
 }

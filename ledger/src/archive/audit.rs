@@ -351,8 +351,8 @@ fn is_unknown(record: &Record, gap: &Range<u64>, span: &Span) -> bool {
     gap.start <= first.0 && end.0 < gap.end && record.short_hash_before(end).is_none()
 }
 
-/// Adopts the spans in `gap` that missing objects separate from every known hash. Only for an archive without a trace of another
-/// chain. A span that could be compared and still was not found is such a trace.
+/// Adopts the spans in `gap` that missing objects separate from every known hash. Call this only if the archive shows
+/// no sign of another chain, such as a span that could be compared but did not match.
 fn adopt_isolated(chain: &PrunedChain<'_>, listing: &Listing, record: &mut Record, gap: &Range<u64>) {
     let overlaps = |span: &&Span| span.segment.first.0 < gap.end && gap.start < span.segment.end.0;
     let spans: Vec<_> = listing.spans().filter(overlaps).collect();

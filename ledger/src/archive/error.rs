@@ -53,7 +53,7 @@ impl ArchiveError {
 pub enum Corruption {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    #[error("it has the unknown version {0}")]
+    #[error("it has unsupported version {0}")]
     Version(u32),
     #[error("its block range does not match its name")]
     OtherBlocks,
@@ -61,7 +61,7 @@ pub enum Corruption {
     Checksum(u64),
     #[error("the chain breaks at block {0}")]
     BrokenChain(BlockNumber),
-    #[error("the object that it names is missing")]
+    #[error("its data object is missing")]
     NoObject,
 }
 
@@ -69,14 +69,17 @@ pub enum Corruption {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuditError {
     #[error(
-        "the archive at {location} is empty or another one: it lacks {marker}, which this node wrote to its archive at {expected}"
+        "the archive at {location} is empty or is a different archive: it lacks {marker}, which this node \
+         wrote to its archive at {expected}"
     )]
     OtherArchive {
         location: String,
         marker: String,
         expected: String,
     },
-    #[error("the archive at {location} is empty or another one: it has none of the pruned {missing}")]
+    #[error(
+        "the archive at {location} is empty or is a different archive: it has none of the pruned {missing}"
+    )]
     NothingToAdopt { location: String, missing: BlockRanges },
     #[error("no archive is set, but this node pruned blocks into the archive at {expected}")]
     NotSet { expected: String },

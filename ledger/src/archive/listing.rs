@@ -15,7 +15,7 @@ pub(super) struct Listing {
     names: BTreeSet<String>,
     /// The newest revision of each span that has both a manifest and an object.
     spans: BTreeMap<(Boundary, Boundary), Span>,
-    /// For each end: the block at which the longest run of spans to it begins, and the last span of that run.
+    /// Maps each end boundary to the first block and the last span of the longest run of spans that leads to it.
     runs: BTreeMap<Boundary, (BlockNumber, Span)>,
     /// The first block that any name mentions.
     pub(super) oldest: Option<BlockNumber>,
@@ -77,7 +77,8 @@ impl Listing {
         successors.next().is_none().then_some(*successor)
     }
 
-    /// The spans that lead to one of the `trusted` boundaries, which must be descending, by their first blocks.
+    /// Returns the spans that lead to one of the `trusted` boundaries, keyed by first block. The boundaries must be in
+    /// descending order.
     pub(super) fn leading_to(&self, trusted: impl Iterator<Item = Boundary>) -> BTreeMap<BlockNumber, Span> {
         let (mut found, mut reached) = (BTreeMap::new(), BlockNumber(u64::MAX));
         for mut boundary in trusted {

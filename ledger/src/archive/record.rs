@@ -1,8 +1,8 @@
 //! The file `archive.v1` in a channel's folder, which records the archive that has the pruned blocks, and the blocks
 //! that it need not have.
 //!
-//! Every block before the ledger's first one is either in the archive or in a gap of this record. Only a ledger that was pruned
-//! by a version without the record has none.
+//! Every block before the ledger's first block is either in the archive or in a gap of this record. The record is
+//! missing only if an older version pruned the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -94,7 +94,7 @@ impl Record {
         self.gaps = gaps.ranges().to_vec();
     }
 
-    /// Forgets the gaps from block `first` on.
+    /// Removes the gaps starting at block `first`.
     pub(super) fn remove_gaps_from(&mut self, first: BlockNumber) {
         self.gaps.retain_mut(|gap| {
             gap.end = gap.end.min(first.0);

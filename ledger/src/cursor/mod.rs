@@ -15,7 +15,7 @@ pub enum SeekStatus {
     Success,
     /// The request is invalid.
     BadRequest,
-    /// The start is beyond the chain, or a block is not there and the client does not want to wait.
+    /// The start is beyond the chain, or a block is not yet available and the client chose not to wait.
     NotFound,
 }
 

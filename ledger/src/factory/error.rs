@@ -18,8 +18,8 @@ pub enum FactoryError {
     Locked { location: PathBuf },
     /// The folder was written by Fabric.
     #[error(
-        "{location} is a data folder of the reference implementation (it has {file}); nothing was changed. `orderer \
-         ledger import --fabric {location}` copies its channels into another folder"
+        "{location} is a Fabric data folder (it has {file}); nothing was changed. Run `orderer ledger import \
+         --fabric {location}` to copy its channels into another folder"
     )]
     Foreign { location: PathBuf, file: PathBuf },
     #[error("cannot use {location}: {source}")]
@@ -30,10 +30,10 @@ pub enum FactoryError {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The channel is already open, and may have only one writer.
-    #[error("channel {channel} is open already")]
+    #[error("channel {channel} is already open")]
     AlreadyOpen { channel: ChannelId },
     /// A removal of the channel is incomplete. [`LedgerFactory::remove`](super::LedgerFactory::remove) retries it.
-    #[error("channel {channel} is half removed: {reason}")]
+    #[error("removal of channel {channel} is incomplete: {reason}")]
     RemovalPending { channel: ChannelId, reason: String },
     /// The channel's files cannot be used.
     #[error("channel {channel}: {source}")]
@@ -69,7 +69,7 @@ pub enum RemoveError {
     /// A step failed; a removal that has begun continues with the next call or start.
     #[error("removing channel {channel}: {source}")]
     Disk { channel: ChannelId, source: io::Error },
-    /// Other data about it was not deleted; the removal continues with the next call or start.
+    /// The removal hook failed. The removal resumes on the next call or restart.
     #[error("removing channel {channel}: {source}")]
     Hook { channel: ChannelId, source: HookError },
 }

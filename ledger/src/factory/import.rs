@@ -26,10 +26,10 @@ pub const UNFINISHED_PREFIX: &str = ".import-";
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// The channel already has blocks.
-    #[error("channel {channel} exists already")]
+    #[error("channel {channel} already exists")]
     Exists { channel: ChannelId },
     /// A removal of the channel has begun.
-    #[error("channel {channel} is being removed; the next start of the node finishes that")]
+    #[error("channel {channel} is being removed; restart the node to complete the removal")]
     RemovalPending { channel: ChannelId },
     #[error("importing channel {channel}: {source}")]
     Disk { channel: ChannelId, source: io::Error },
@@ -126,7 +126,7 @@ impl ChainImport<'_> {
         self.store.as_mut()
     }
 
-    /// Makes everything durable, then makes it the channel's chain. After a crash the channel has all of it or nothing.
+    /// Syncs the import and installs it as the channel's chain. The operation is atomic across crashes.
     pub fn finish(mut self) -> Result<Height, ImportError> {
         let Some(mut store) = self.store.take() else {
             return Err(self.disk(io::ErrorKind::NotFound.into()));
@@ -185,7 +185,7 @@ impl ChainImport<'_> {
 
     /// Deletes the unfinished chain, and its entries in the index.
     fn clear(&self) -> io::Result<()> {
-        // A failing index is noticed when the channel is opened.
+        // An index failure is detected when the channel is opened.
         let _ = self.factory.index.forget(&self.channel);
         remove_folder(&self.factory.chains, &self.name())
     }

@@ -4,8 +4,8 @@
 //! <location>/ordain.lock                        held while the process lives
 //!            chains/<channel>/                  a channel's segment files
 //!            chains/.import-<channel>/          an import that is not finished
-//!            index-v2/                          where blocks are, one database for all channels
-//!            index/                             the same of earlier versions, left for them
+//!            index-v2/                          block locations, one database for all channels
+//!            index/                             the index of earlier versions, kept for downgrades
 //!            pendingops/remove/<channel>.remove a removal that has begun
 //! ```
 

@@ -1,4 +1,4 @@
-//! The index of versions up to 0.x, which has an entry for each block, in a folder beside ours.
+//! The index of versions up to 0.x, which has an entry for each block and is stored next to the current index.
 //!
 //! The older index is kept so that after a downgrade only the newer blocks must be read. After a version change either
 //! index may be wrong: a channel may have been removed and recreated, so that the index lists more blocks than exist.

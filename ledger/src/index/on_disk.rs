@@ -99,7 +99,7 @@ impl SledIndex {
     }
 }
 
-/// A dropped database releases its file a little later, on a thread of its own.
+/// Retries while the database is locked: a dropped database releases its file asynchronously, on a background thread.
 #[expect(
     clippy::disallowed_methods,
     reason = "only at startup, while an earlier instance in this process releases its lock"

@@ -74,7 +74,7 @@ impl RecoveryScan<'_> {
             self.damages.push(self.damage(fault));
         }
         for _ in 0..missing {
-            // The length fits no file, so the next start notices the damage as well.
+            // This length is invalid for any file, so the next start also detects the corruption.
             found(RecordLocation {
                 segment: self.at.segment,
                 offset: self.at.offset,

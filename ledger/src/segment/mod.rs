@@ -134,8 +134,8 @@ fn classify(name: &str) -> FileKind {
 pub enum FolderFault {
     /// The folder contains Fabric's block files.
     #[error(
-        "{file} is a block file of the reference implementation, nothing was changed; `orderer ledger import \
-         --fabric` copies the channels of such a folder into another one"
+        "{file} is a Fabric block file; nothing was changed. Run `orderer ledger import --fabric` to copy \
+         the channels into another folder"
     )]
     Foreign { file: PathBuf },
     /// The folder contains segment files of an unknown version.

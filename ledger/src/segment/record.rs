@@ -58,19 +58,19 @@ pub enum RecordFault {
     #[error("the file ends inside the record")]
     Short,
     /// Version byte or checksum of the head are wrong.
-    #[error("the record's head is not intact")]
+    #[error("the record header is corrupt")]
     Head,
     /// The checksum of the block bytes is wrong.
-    #[error("the checksum over the block does not match")]
+    #[error("block checksum mismatch")]
     Body,
     /// An intact record of another block.
     #[error("the record contains block {found} instead")]
     WrongNumber { found: BlockNumber },
     /// The checksum matches, but the bytes are not a block.
-    #[error("the bytes are not a block of that number")]
+    #[error("the record does not contain a valid block with that number")]
     NotABlock,
     /// The disk returned an I/O error.
-    #[error("the disk cannot read it")]
+    #[error("I/O error while reading the record")]
     Unreadable,
     /// The block does not link to its predecessor.
     #[error("its previous hash is not the hash of the block before it")]

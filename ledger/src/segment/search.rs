@@ -15,7 +15,7 @@ const SEARCH_BYTES: usize = 1 << 20;
 /// Where reading stopped, and why.
 pub(crate) type SearchFault = (RecordStart, ReadFault);
 
-/// Steps from head to head, from the one at `start` to that of block `number`.
+/// Scans record heads from `start` to block `number`.
 pub(crate) fn find_record(
     file: &dyn File,
     mut start: RecordStart,

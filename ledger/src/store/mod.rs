@@ -253,7 +253,7 @@ impl BlockStore {
         }
     }
 
-    /// Limits what the next start reads again. If the index fails, the next start reads more.
+    /// Flushes the index to limit the data that the next start rereads. A failure only makes that start slower.
     fn write_out_index(&self) {
         self.shared.locator.flush_to_index();
         let _ = self.index.flush();

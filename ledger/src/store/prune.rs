@@ -17,7 +17,7 @@ use crate::segment::file_name;
 /// Why blocks were not pruned. All of them can still be read.
 #[derive(Debug, thiserror::Error)]
 pub enum PruneError {
-    #[error("no segment file with blocks begins with block {0}")]
+    #[error("no non-empty segment file starts at block {0}")]
     NoSegment(BlockNumber),
     /// A block that must be kept, or that identifies the blocks to keep, cannot be read.
     #[error(transparent)]
@@ -29,8 +29,8 @@ pub enum PruneError {
 }
 
 impl BlockStore {
-    /// Deletes the segment files before the one that begins with block `end`. Of their blocks these stay: 0 and 1, each config block
-    /// and the one before it, and the one before `end`. The height does not change.
+    /// Deletes the segment files before the one that begins with block `end`. Keeps blocks 0 and 1, each config block
+    /// and its predecessor, and the block before `end`. The height does not change.
     pub fn prune(&mut self, end: BlockNumber) -> Result<(), PruneError> {
         let reader = self.reader();
         let (first, segments) = (reader.first(), self.shared.locator.segments());

@@ -11,7 +11,7 @@ use crate::segment::{Listing, RecordLocation, file_name};
 pub(super) struct RecoveryStart {
     /// The position at which the scan starts.
     pub(super) from: ScanPosition,
-    /// Height below which every block was durable once.
+    /// All blocks below this height were durable at some point.
     pub(super) known_durable: Height,
 }
 
@@ -84,7 +84,7 @@ fn ends_with(
     location.segment == first && len.is_ok_and(|len| len == location.end())
 }
 
-/// The entry of a block that should have one: the newest, and the last one of each file.
+/// Returns the index entry of a block that must have one: the newest block, or the last block of a file.
 fn location_of(channel: &ChannelId, index: &dyn Index, number: BlockNumber) -> Option<RecordLocation> {
     let (found, location) = index.nearest(channel, number).ok()??;
     (found == number).then_some(location)

@@ -1,7 +1,7 @@
 //! Coalesces small writes on a connection.
 //!
 //! ```text
-//! answers of streams ─> HTTP/2 frames ─> Corked, until all ready tasks have run ─> one TLS record, one write
+//! stream responses ─> HTTP/2 frames ─> Corked, until all ready tasks have run ─> one TLS record, one write
 //! ```
 //!
 //! A stream with a response wakes its connection's task, which the runtime runs next, before the other streams, so each
@@ -88,7 +88,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Corked<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        // The connection's task reads first whenever it runs, so a write before this belongs to an earlier run.
+        // The connection's task always starts with a read, so any earlier write belongs to a previous poll.
         if std::mem::take(&mut this.has_written) {
             this.has_yielded = false;
         }

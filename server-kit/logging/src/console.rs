@@ -301,7 +301,7 @@ mod tests {
         assert_eq!(object["channel"], "ch1");
         assert_eq!(object["node"], 1);
         assert_eq!(object["whole"], true);
-        let caller = object["caller"].as_str().expect("a place");
+        let caller = object["caller"].as_str().expect("a source location");
         assert!(caller.starts_with("src/console.rs:"), "{caller}");
         let seconds = object["ts"].as_f64().expect("a number");
         let now = i32::try_from(Timestamp::now().as_second()).expect("before 2038");
@@ -316,7 +316,9 @@ mod tests {
     #[test]
     fn logfmt_quotes_values_with_spaces() {
         let line = line_as("logfmt", " level=");
-        let (before, after) = line.split_once(" caller=src/console.rs:").expect("a place");
+        let (before, after) = line
+            .split_once(" caller=src/console.rs:")
+            .expect("a source location");
         assert_eq!(before, " level=warn name=orderer.common.server");
         let (_, after) = after.split_once(' ').expect("more");
         assert_eq!(

@@ -49,13 +49,13 @@ impl Entries {
     }
 
     fn of(&self, level: Level) -> &Counts {
-        let place = match level {
+        let position = match level {
             Level::TRACE => 0,
             Level::DEBUG => 1,
             Level::INFO => 2,
             Level::WARN => 3,
             Level::ERROR => 4,
         };
-        &self.levels[place]
+        &self.levels[position]
     }
 }

@@ -228,12 +228,12 @@ impl<T: Instrument> Collect for Family<T> {
     }
 
     fn forget(&self, name: &str, value: &str) {
-        let place = self.0.description.labels.iter().position(|label| *label == name);
-        if let Some(place) = place {
+        let index = self.0.description.labels.iter().position(|label| *label == name);
+        if let Some(index) = index {
             self.0
                 .by_labels
                 .write()
-                .retain(|labels, _| labels[place] != value);
+                .retain(|labels, _| labels[index] != value);
         }
     }
 }

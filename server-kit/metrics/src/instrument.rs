@@ -126,8 +126,8 @@ impl Histogram {
         if count == 0 {
             return;
         }
-        let place = self.0.bounds.partition_point(|bound| *bound < value);
-        let bucket = &self.0.buckets[place];
+        let position = self.0.bounds.partition_point(|bound| *bound < value);
+        let bucket = &self.0.buckets[position];
         bucket.count.fetch_add(count, Ordering::Relaxed);
         add_bits(&bucket.sum, value * to_f64(count));
     }

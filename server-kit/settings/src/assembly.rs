@@ -164,7 +164,9 @@ impl<'a> Assembly<'a> {
         }
         if !self.values.idle_variables.is_empty() {
             let names = self.values.idle_variables.join(", ");
-            self.warn(format!("these environment variables set no key: {names}"));
+            self.warn(format!(
+                "these environment variables do not match any key: {names}"
+            ));
         }
     }
 }

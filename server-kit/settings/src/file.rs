@@ -46,7 +46,7 @@ pub(crate) fn settings(file: &Path, text: &str) -> Result<Vec<Setting>, Settings
     let document = yaml::parse_untrimmed(file, text)
         .map_err(|error| broken(error.line.unwrap_or(1), what_is_broken(&error)))?;
     if let Some(line) = document.second_document() {
-        return Err(broken(line, "a second document begins here".to_owned()));
+        return Err(broken(line, "unexpected second YAML document".to_owned()));
     }
     let mut found = Vec::new();
     if let Some(root) = document.root() {
@@ -139,7 +139,7 @@ fn text(node: &Node) -> Option<String> {
     }
 }
 
-/// Whether it is missing, null or empty.
+/// Whether the value is missing, null or empty.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Scalar(scalar) => scalar.text.trim().is_empty() || scalar.is_null(),

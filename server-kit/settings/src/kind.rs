@@ -201,10 +201,10 @@ fn scaled(number: &str, nanos: u64) -> Option<u64> {
     }
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
     let mut sum = whole.checked_mul(nanos)?;
-    let mut place = nanos;
+    let mut digit_nanos = nanos;
     for digit in fraction.chars() {
-        place /= 10;
-        sum = sum.checked_add(place * u64::from(digit.to_digit(10)?))?;
+        digit_nanos /= 10;
+        sum = sum.checked_add(digit_nanos * u64::from(digit.to_digit(10)?))?;
     }
     Some(sum)
 }

@@ -26,7 +26,7 @@ pub struct ServerTls {
     pub client_auth_required: bool,
     /// PEM files with the CAs for client certificates.
     pub client_root_cas: Vec<PathBuf>,
-    /// How far handshakes look back in time, so that expired certificates are accepted.
+    /// The time shift for handshakes, so that recently expired certificates are accepted.
     pub handshake_time_shift: Duration,
 }
 

@@ -152,7 +152,7 @@ impl Table {
             }
             if !variables.insert(variable.clone()) {
                 faults.push(format!(
-                    "{}: {variable} is the variable of another key too",
+                    "{}: {variable} is also the variable of another key",
                     key.path
                 ));
             }

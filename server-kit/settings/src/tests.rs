@@ -69,7 +69,7 @@ fn mistyped_key_error_includes_suggestion() {
         [
             "Follow.Twice is set, but has no effect here: once is enough",
             "these keys are set but unknown: Extras.Any",
-            "these environment variables set no key: ORDAIN_AGENT_FOLLOW_PATIENSE (did you mean \
+            "these environment variables do not match any key: ORDAIN_AGENT_FOLLOW_PATIENSE (did you mean \
              ORDAIN_AGENT_FOLLOW_PATIENCE?)",
         ]
     );
@@ -92,7 +92,7 @@ fn bad_default_or_shared_variable_is_table_fault() {
         [
             "environment variable AGENT_FOLLOW_PATIENCE: Follow.Patience: '5' is not a valid duration, such as 5s, 642ms, \
              1m30s or 2h",
-            "Follow.Time_Max: AGENT_FOLLOW_TIME_MAX is the variable of another key too",
+            "Follow.Time_Max: AGENT_FOLLOW_TIME_MAX is also the variable of another key",
         ]
     );
     assert_eq!(TABLE.faults(), Vec::<String>::new());

@@ -18,7 +18,7 @@ pub struct Values {
     pub(crate) by_path: BTreeMap<&'static str, ResolvedSetting>,
     /// Unknown keys of open sections, as written.
     pub(crate) unknown_accepted: Vec<String>,
-    /// Variables that set no key, with the one that was probably meant.
+    /// Variables that match no key, each with a suggested name.
     pub(crate) idle_variables: Vec<String>,
     /// Variables whose value is in quotes.
     pub(crate) quoted_variables: Vec<String>,
@@ -101,7 +101,7 @@ impl Values {
         }
     }
 
-    /// Whether the key has a text that is not empty, or a number other than 0.
+    /// Whether the key has a non-empty string or a non-zero number.
     pub fn is_set(&self, path: &str) -> bool {
         !self.text(path).is_empty() || self.number(path) != 0
     }

@@ -122,7 +122,10 @@ fn predicate(fault: &CertificateError) -> String {
         CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}", date(*not_after)),
         CertificateError::NotValidYet => "is not valid yet".to_owned(),
         CertificateError::NotValidYetContext { not_before, .. } => {
-            format!("is not valid before {}: compare the clocks", date(*not_before))
+            format!(
+                "is not valid before {}: check the system clocks",
+                date(*not_before)
+            )
         }
         CertificateError::UnknownIssuer => "is signed by an untrusted CA".to_owned(),
         CertificateError::BadSignature => "does not match the key used on the connection".to_owned(),

@@ -62,16 +62,16 @@ pub struct ClientCertificate<'a> {
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// The CA file contains no certificate.
-    #[error("certificate authority file holds no certificate: {0}")]
+    #[error("certificate authority file contains no certificate: {0}")]
     Authority(pem::Error),
     /// A CA certificate is invalid.
     #[error("certificate authority is unusable: {}", certificate_fault(.0))]
     AuthorityUnusable(rustls::Error),
     /// The file of the client certificate holds no certificate.
-    #[error("client certificate file holds no certificate: {0}")]
+    #[error("client certificate file contains no certificate: {0}")]
     Certificate(pem::Error),
     /// The key file holds no private key.
-    #[error("client key file holds no private key: {0}")]
+    #[error("client key file contains no private key: {0}")]
     Key(pem::Error),
     /// Certificate and key do not match, or their type is unknown.
     #[error("client certificate and key are unusable: {}", pair_fault(.0))]
@@ -181,7 +181,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     })
 }
 
-/// The system's clock, set back, so that certificates that expired within the shift are valid.
+/// A system clock shifted into the past, so that certificates that expired within the shift are valid.
 #[derive(Debug)]
 pub struct ShiftedClock(pub Duration);
 

@@ -30,7 +30,8 @@ impl SharedStream {
 }
 
 impl TlsSession {
-    /// 32 bytes that only the two ends of this connection can derive from `label` and `context`. None once it is closed.
+    /// Derives 32 bytes from `label` and `context` that only the two ends of this connection know. Returns `None` after
+    /// the connection is closed.
     pub fn keying_material(&self, label: &[u8], context: &[u8]) -> Option<[u8; 32]> {
         let shared = self.0.upgrade()?;
         let exported = match &*lock(&shared) {

@@ -77,7 +77,7 @@ impl<'a> Cursor<'a> {
     /// The value of this key in any letter case; none if it is missing or null.
     ///
     /// # Errors
-    /// Also if the map has the key in two spellings.
+    /// Also fails if the map has the key in two spellings.
     pub fn get_any_case(&self, key: &str) -> Result<Option<Self>, YamlError> {
         let is_it = |entry: &&Entry| entry.key.eq_ignore_ascii_case(key);
         let mut found = self.map()?.entries.iter().filter(is_it);

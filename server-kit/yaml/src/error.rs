@@ -43,7 +43,7 @@ pub enum YamlFault {
     Merge,
     #[error("the file exceeds {BYTES_MAX} bytes after expanding its aliases")]
     TooLarge,
-    #[error("nested more than {DEPTH_MAX} deep")]
+    #[error("nested more than {DEPTH_MAX} levels deep")]
     TooDeep,
     /// An invalid value, reported by the caller.
     #[error("{0}")]

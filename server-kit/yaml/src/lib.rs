@@ -67,7 +67,7 @@ pub struct Scalar {
 }
 
 impl Scalar {
-    /// Whether it is missing or a spelling of null.
+    /// Whether the scalar is missing or is a spelling of null.
     pub fn is_null(&self) -> bool {
         !self.quoted && matches!(self.text.as_str(), "" | "~" | "null" | "Null" | "NULL")
     }

@@ -37,14 +37,14 @@ pub(crate) async fn unmounted_archive_stops_pruning_until_it_returns() {
     fs::create_dir(&mount_point).expect("a folder");
     assert_has(
         &ended_with(0, &cluster.orderer_tool(0, &["config", "check"])),
-        "is empty or another one",
+        "is empty or is a different archive",
     );
     cluster.launch(&[0]);
     cluster.grow(0, 4, &oracle).await;
     let refused = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
     assert_has(&ended_with(1, &refused), "accept-archive");
     assert_eq!(
-        until_stalled(&cluster, "is empty or another one")
+        until_stalled(&cluster, "is empty or is a different archive")
             .await
             .first_block,
         9

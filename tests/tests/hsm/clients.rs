@@ -77,7 +77,7 @@ async fn agent_keeps_unsigned_message_across_kill() {
         .await;
         let (status, body) = caller.get("/readyz").await.unwrap();
         assert_eq!(status, 503, "{body}");
-        assert_contains(&body, "the HSM does not sign");
+        assert_contains(&body, "HSM signing failed");
         if is_killed {
             bank.kill();
             hsm.plug_in();

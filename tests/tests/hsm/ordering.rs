@@ -81,7 +81,7 @@ async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
     assert!(metric(&cluster, leader, "ordain_hsm_failing").await > 0.0);
     let envelope = cluster.signer().transaction(Bytes::from_static(b"refused")).bytes;
     let refusal = cluster.submit(leader, envelope).await.unwrap_err().unavailable();
-    assert_contains(&refusal, "intake is paused: the HSM does not sign");
+    assert_contains(&refusal, "intake is paused: HSM signing failed");
     cluster.leader_other_than(leader).await;
     load.goes_on(50).await;
 

@@ -371,8 +371,7 @@ fn fabric_data_folders_are_rejected_and_left_unchanged() {
     assert_eq!(network.node.start_in_vain(TIMEOUT).code(), Some(2));
     let said = network.node.stderr();
     assert!(
-        said.contains("is a data folder of the reference implementation")
-            && said.contains("orderer ledger import --fabric"),
+        said.contains("is a Fabric data folder") && said.contains("orderer ledger import --fabric"),
         "{said}"
     );
     let folder = network.node.folder().to_owned();

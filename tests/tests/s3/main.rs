@@ -138,7 +138,7 @@ async fn wrong_settings_are_reported_and_new_prefix_stops_pruning() {
         (
             "ORDERER_FILELEDGER_ARCHIVE",
             "s3://blocks/nodes/o2",
-            "is empty or another one",
+            "is empty or is a different archive",
         ),
     ] {
         let mut check = cluster.orderer_command(0, &["config", "check"]);

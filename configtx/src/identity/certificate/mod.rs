@@ -102,11 +102,11 @@ impl Certificate {
         }
         // Every name must be well formed, although the issuer's attributes are not used.
         texts(&parsed.issuer, &OID_X509_COMMON_NAME)?;
-        let place = |part: &[u8]| range_of(&der, part).ok_or(CertificateError::Malformed);
+        let locate = |part: &[u8]| range_of(&der, part).ok_or(CertificateError::Malformed);
         Ok(Self {
-            subject: place(parsed.subject.as_raw())?,
-            issuer: place(parsed.issuer.as_raw())?,
-            tbs: place(parts.tbs)?,
+            subject: locate(parsed.subject.as_raw())?,
+            issuer: locate(parsed.issuer.as_raw())?,
+            tbs: locate(parts.tbs)?,
             subject_text: parsed.subject.to_string(),
             issuer_text: parsed.issuer.to_string(),
             common_name: texts(&parsed.subject, &OID_X509_COMMON_NAME)?
@@ -230,7 +230,7 @@ impl Certificate {
         issuer.may_issue() && issuer.has_signed(self.signature_algorithm, self.raw_tbs(), &self.signature)
     }
 
-    /// True when the key of this certificate made `signature`.
+    /// Returns true if this certificate's key produced `signature`.
     pub(crate) fn has_signed(&self, algorithm: SignatureAlgorithm, message: &[u8], signature: &[u8]) -> bool {
         algorithm.verify(&self.public_key, message, signature)
     }

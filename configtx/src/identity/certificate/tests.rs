@@ -188,7 +188,7 @@ proptest! {
 
     #[test]
     fn changed_byte_invalidates_signature_without_panic(
-        place in any::<proptest::sample::Index>(),
+        position in any::<proptest::sample::Index>(),
         flip in 1..=255_u8,
     ) {
         let spec = Spec {
@@ -200,11 +200,11 @@ proptest! {
         };
         let issuer = Issuer::root(&spec, ed25519());
         let mut der = issuer.der.clone();
-        let place = place.index(der.len());
-        der[place] ^= flip;
+        let position = position.index(der.len());
+        der[position] ^= flip;
         if let Ok(changed) = Certificate::from_der(&der) {
             let original = Certificate::from_der(&issuer.der).unwrap();
-            prop_assert!(!changed.is_signed_by(&original), "byte {} changed", place);
+            prop_assert!(!changed.is_signed_by(&original), "byte {} changed", position);
         }
     }
 }

@@ -33,13 +33,13 @@ pub enum GoFault {
     #[error("its serial number is negative")]
     NegativeSerial,
     /// The serial number has a redundant leading 00 or ff byte.
-    #[error("a serial number in it is not in its shortest form")]
+    #[error("it contains a serial number that is not minimally encoded")]
     LongSerial,
     /// An extension that must not be marked critical.
     #[error("its extension {0} is marked critical, which is not allowed")]
     Critical(&'static str),
     /// An extension supported since Go 1.24. Earlier versions cannot use a certificate that marks it critical.
-    #[error("its extension {0} is critical, and programs built with Go before 1.24 do not know it")]
+    #[error("its extension {0} is critical, which programs built with Go before 1.24 do not support")]
     CriticalAndNew(&'static str),
     /// A field is malformed.
     #[error("its {0} is malformed")]
@@ -78,7 +78,7 @@ impl fmt::Display for DerObject<'_> {
 
 /// Checks that Go accepts a certificate.
 fn check_certificate(der: &[u8]) -> Result<(), GoFault> {
-    let mut fields = fields(der).ok_or(GoFault::Form("first part"))?;
+    let mut fields = fields(der).ok_or(GoFault::Form("header"))?;
     let version = version(&mut fields).ok_or(GoFault::Form("version"))?;
     check_serial(fields.read(INTEGER).ok_or(GoFault::Form("serial number"))?)?;
     let part = |name, read: Option<()>| read.ok_or(GoFault::Form(name));
@@ -100,7 +100,7 @@ fn check_certificate(der: &[u8]) -> Result<(), GoFault> {
 
 /// Checks that Go accepts the signed part of a revocation list.
 fn check_revocation_list(signed: &[u8]) -> Result<(), GoFault> {
-    let mut entries = entries(signed).ok_or(GoFault::Form("first part"))?;
+    let mut entries = entries(signed).ok_or(GoFault::Form("header"))?;
     while !entries.is_empty() {
         let serial = entries.sequence().and_then(|mut entry| entry.read(INTEGER));
         match check_serial(serial.ok_or(GoFault::Form("list"))?) {

@@ -50,7 +50,7 @@ pub enum IdemixError {
     Pseudonym(#[source] scheme::Error),
     #[error("invalid Idemix credential proof: {0}")]
     Proof(#[source] scheme::Error),
-    #[error("the Idemix credential proof was made for another pseudonym")]
+    #[error("the Idemix credential proof belongs to another pseudonym")]
     PseudonymMismatch,
     #[error("the MSP is an Idemix MSP, and this operation requires an X.509 identity")]
     NotX509,

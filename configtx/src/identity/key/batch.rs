@@ -35,7 +35,7 @@ pub struct BatchVerifier {
 #[derive(Default)]
 struct Key {
     signatures: AtomicU32,
-    /// None for an invalid point, which no key has.
+    /// `None` if the point is invalid, which cannot happen for a parsed key.
     table: OnceLock<Option<Table>>,
 }
 
@@ -72,12 +72,12 @@ impl BatchVerifier {
         };
         let keys: Vec<_> = checks.iter().map(key).collect();
         let claims = checks.iter().zip(&keys).enumerate();
-        let (places, claims): (Vec<_>, Vec<_>) = claims
-            .filter_map(|(place, (check, key))| Some((place, p256_claim(check, key.as_ref()?)?)))
+        let (positions, claims): (Vec<_>, Vec<_>) = claims
+            .filter_map(|(position, (check, key))| Some((position, p256_claim(check, key.as_ref()?)?)))
             .unzip();
         let mut confirmed = vec![false; checks.len()];
-        for (place, is_good) in places.into_iter().zip(p256_table::verify(&claims)) {
-            confirmed[place] = is_good;
+        for (position, is_good) in positions.into_iter().zip(p256_table::verify(&claims)) {
+            confirmed[position] = is_good;
         }
         confirmed
     }

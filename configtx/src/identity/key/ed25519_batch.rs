@@ -20,7 +20,7 @@ use curve25519_dalek::scalar::Scalar;
 use curve25519_dalek::traits::{IsIdentity as _, VartimeMultiscalarMul as _};
 use ed25519_dalek::{Signature, VerifyingKey};
 
-/// Half as long as the group's order, so that it cannot be guessed.
+/// Half the length of the group order, so that a factor cannot be guessed.
 const FACTOR_BYTES: usize = 16;
 
 /// A signature and the inputs for verifying it.
@@ -43,7 +43,7 @@ impl Claim<'_> {
         Scalar::from_bytes_mod_order_wide(&hash)
     }
 
-    /// None for an `s` at or above the group's order.
+    /// Returns `None` if `s` is not below the group order.
     fn s(&self) -> Option<Scalar> {
         Scalar::from_canonical_bytes(*self.signature.s_bytes()).into()
     }

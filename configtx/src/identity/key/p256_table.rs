@@ -21,7 +21,10 @@ const KEY_DIGIT_BITS: usize = 6;
 /// 832 KiB, shared by all keys.
 const BASE_DIGIT_BITS: usize = 10;
 
-const _: () = assert!(SCALAR_BITS.div_ceil(KEY_DIGIT_BITS) <= 64, "a bit for each sign");
+const _: () = assert!(
+    SCALAR_BITS.div_ceil(KEY_DIGIT_BITS) <= 64,
+    "each digit needs one sign bit"
+);
 
 static BASE: LazyLock<Table> = LazyLock::new(|| Table::of(Point::BASE, BASE_DIGIT_BITS));
 

@@ -22,17 +22,17 @@ pub enum KeyError {
     NotPem,
     /// The key is protected by a passphrase.
     #[error(
-        "private key is encrypted; write it without a pass phrase: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW"
+        "private key is encrypted; remove the passphrase with: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW"
     )]
     Encrypted,
     /// Neither PKCS#8 nor SEC 1.
     #[error("private key is neither PKCS#8 nor an EC PRIVATE KEY")]
     Malformed,
     /// The algorithm or curve is not supported for signing.
-    #[error("private key has an unsupported algorithm; Ed25519, P-224, P-256, P-384 and P-521 are known")]
+    #[error("private key has an unsupported algorithm; expected Ed25519, P-224, P-256, P-384 or P-521")]
     Unsupported,
     /// The numbers do not form a key.
-    #[error("private key was rejected: its numbers are out of range or do not fit its public key")]
+    #[error("invalid private key: its parameters are out of range or do not match its public key")]
     Rejected,
 }
 
@@ -173,8 +173,9 @@ impl fmt::Debug for Signer {
 
 fn sign_p224(key: &p224::ecdsa::SigningKey, message: &[u8]) -> Vec<u8> {
     let hashed = digest::digest(&digest::SHA256, message);
-    let signature: p224::ecdsa::Signature =
-        key.sign_prehash(hashed.as_ref()).expect("a 32-byte digest signs");
+    let signature: p224::ecdsa::Signature = key
+        .sign_prehash(hashed.as_ref())
+        .expect("signing a 32-byte digest cannot fail");
     low_s(Curve::P224, signature.to_der().as_bytes())
 }
 
@@ -201,6 +202,6 @@ fn padded_to_sha384(message: &[u8]) -> digest::Digest {
 }
 
 pub(super) fn low_s(curve: Curve, signature: &[u8]) -> Vec<u8> {
-    let pair = Pair::read(signature).expect("our own signature reads back");
+    let pair = Pair::read(signature).expect("a newly created signature is valid DER");
     pair.to_low_s_der(curve).expect("s is below the order")
 }

@@ -242,8 +242,8 @@ fn a_batch_gives_the_verdicts_of_single_verification() {
         .map(|(key, message)| key.signer().sign(message))
         .collect();
     for spoiled in [None, Some(0), Some(4), Some(5)] {
-        if let Some(place) = spoiled {
-            signatures[place][10] ^= 1;
+        if let Some(position) = spoiled {
+            signatures[position][10] ^= 1;
         }
         let checks: Vec<_> = (0..6)
             .map(|n| SignatureCheck {
@@ -255,7 +255,7 @@ fn a_batch_gives_the_verdicts_of_single_verification() {
             .collect();
         let verdicts = BatchVerifier::default().verify(&checks);
         assert_eq!(verdicts, verify_each(&checks));
-        assert!(spoiled.is_none_or(|place| !verdicts[place]));
+        assert!(spoiled.is_none_or(|position| !verdicts[position]));
         assert!(spoiled.is_some() || verdicts.iter().all(|good| *good));
     }
     assert!(BatchVerifier::default().verify(&[]).is_empty());
@@ -271,8 +271,12 @@ fn frequent_p256_signer_matches_single_verification() {
         .map(|(n, message)| keys[n % 2].signer().sign(message))
         .collect();
     // Corrupt a byte of `r` or `s` in every fourth signature.
-    for (place, signature) in signatures.iter_mut().enumerate().step_by(4) {
-        let byte = if place % 8 == 0 { 10 } else { signature.len() - 10 };
+    for (position, signature) in signatures.iter_mut().enumerate().step_by(4) {
+        let byte = if position % 8 == 0 {
+            10
+        } else {
+            signature.len() - 10
+        };
         signature[byte] ^= 1;
     }
     let mut checks: Vec<_> = (0..100)

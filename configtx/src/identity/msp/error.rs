@@ -15,7 +15,7 @@ pub enum MspError {
     #[error("msp {msp_id}: {source}")]
     Idemix { msp_id: String, source: IdemixError },
     /// The settings do not decode.
-    #[error("msp settings do not decode")]
+    #[error("cannot decode MSP settings")]
     Malformed,
     /// The MSP ID is empty.
     #[error("msp has no name")]
@@ -51,7 +51,7 @@ pub enum MspError {
         entry: usize,
     },
     /// A certificate listed as a CA is invalid.
-    #[error("msp {msp_id}: {list}: authority {subject} {fault}")]
+    #[error("msp {msp_id}: {list}: CA certificate {subject} {fault}")]
     Authority {
         msp_id: String,
         /// Field of the settings.
@@ -65,7 +65,7 @@ pub enum MspError {
     )]
     Certifier { msp_id: String, unit: String },
     /// Below level 1.4.3 node OUs need both a client and a peer unit.
-    #[error("msp {msp_id}: node OUs without a client and a peer unit")]
+    #[error("msp {msp_id}: node OUs must define both a client OU and a peer OU")]
     NodeOus { msp_id: String },
     /// The MSP cannot have any admin.
     #[error("msp {msp_id}: no admin certificate and no admin node OU")]
@@ -74,7 +74,7 @@ pub enum MspError {
     #[error("msp {msp_id}: admins: {source}")]
     Admin { msp_id: String, source: IdentityError },
     /// With node OUs on, an admin certificate carries neither the client nor the admin unit.
-    #[error("msp {msp_id}: admins: {subject} carries neither the client nor the admin unit")]
+    #[error("msp {msp_id}: admins: {subject} has neither the client OU nor the admin OU")]
     AdminUnit { msp_id: String, subject: String },
 }
 
@@ -137,7 +137,7 @@ pub enum BrokenRule {
     #[error("a CA certificate cannot be an identity")]
     Authority,
     /// The certificate is itself a root.
-    #[error("a root cannot be an identity")]
+    #[error("a root certificate cannot be used as an identity")]
     NoIssuer,
     /// The issuer has subordinate CAs.
     #[error("issuer {issuer} has subordinate CAs and may not issue identities")]
@@ -149,10 +149,10 @@ pub enum BrokenRule {
     #[error("revoked")]
     Revoked,
     /// A revocation list without authority key identifier: every certificate may be revoked.
-    #[error("a revocation list of the msp does not name its authority")]
+    #[error("a revocation list of the MSP has no authority key identifier")]
     UnnamedRevocationList,
     /// None of the MSP's organizational unit identifiers matches.
-    #[error("none of the msp's organizational units, under its certifier, is among {units:?}")]
+    #[error("none of the OUs {units:?} matches an OU and certifier that the MSP requires")]
     Unit {
         /// The certificate's organizational units.
         units: Vec<String>,
@@ -162,7 +162,7 @@ pub enum BrokenRule {
     NodeOuCertifier { unit: String },
     /// Not exactly one node OU.
     #[error(
-        "{found} of its OUs name a role, exactly one must (usually client, peer, admin or orderer, in lower case)"
+        "{found} of its OUs map to a role, expected exactly one (usually client, peer, admin or orderer, in lower case)"
     )]
     NodeOuCount { found: usize },
 }

@@ -77,12 +77,12 @@ impl Principal {
         Self(kind.unwrap_or(Kind::Nobody))
     }
 
-    /// True if it allows members of this MSP.
+    /// Returns true if the principal allows members of this MSP.
     pub(crate) fn is_of(&self, msp: &str) -> bool {
         self.msp_ids().contains(&msp)
     }
 
-    /// The MSPs whose members it allows.
+    /// Returns the MSPs whose members the principal allows.
     pub(crate) fn msp_ids(&self) -> Vec<&str> {
         match &self.0 {
             Kind::Role { msp_id, .. } | Kind::Exactly { msp_id, .. } | Kind::Pseudonym { msp_id, .. } => {
@@ -109,7 +109,7 @@ impl Principal {
         }
     }
 
-    /// Whether `identity` satisfies it, provided that its proof is valid.
+    /// Whether `identity` satisfies the principal, assuming that its proof is valid.
     pub(super) fn matches_claims(&self, identity: &IdemixIdentity) -> bool {
         let is_of = |msp_id: &str| identity.msp_id() == msp_id;
         let is_v1_3 = identity.level() >= MspLevel::V1_3;
@@ -148,7 +148,7 @@ impl fmt::Display for Principal {
             }
             Kind::Exactly { msp_id, der } => match Certificate::from_der(der) {
                 Ok(certificate) => write!(f, "{msp_id} ({})", certificate.subject()),
-                Err(_) => write!(f, "{msp_id} with a certificate of its own"),
+                Err(_) => write!(f, "{msp_id} with a specific certificate"),
             },
             Kind::Pseudonym { msp_id, .. } => write!(f, "{msp_id} with a specific pseudonym"),
             Kind::Anyone => f.write_str("anyone"),

@@ -16,7 +16,7 @@ const PEM_BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
 /// configuration (`docs/spec/rules.md` §10.2).
 #[derive(Debug)]
 pub(crate) struct RevocationList {
-    /// `None` if the list has none; then no identity of the MSP is valid.
+    /// `None` if the list has no such identifier, which invalidates every identity of the MSP.
     authority_key_id: Option<Box<[u8]>>,
     serials: HashSet<Box<[u8]>>,
     signed: Box<[u8]>,

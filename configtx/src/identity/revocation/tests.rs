@@ -23,14 +23,14 @@ proptest! {
     #[test]
     fn arbitrary_list_bytes_never_panic(
         bytes in proptest::collection::vec(any::<u8>(), 0..200),
-        place in any::<proptest::sample::Index>(),
+        position in any::<proptest::sample::Index>(),
         flip in 1..=255_u8,
     ) {
         let _ = RevocationList::read(&bytes);
         let root = Issuer::root(&Spec::authority("root"), ed25519());
         let mut der = root.revocation_list(&[7, 9], &root.key, Some(&root));
-        let place = place.index(der.len());
-        der[place] ^= flip;
+        let position = position.index(der.len());
+        der[position] ^= flip;
         let _ = RevocationList::read(&der);
     }
 }

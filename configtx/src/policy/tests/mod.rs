@@ -245,7 +245,7 @@ fn sub_policies_may_be_paths_below_the_sub_groups() {
 }
 
 #[test]
-fn a_sub_group_without_the_policy_never_holds() {
+fn sub_group_without_the_policy_is_unsatisfied() {
     let world = World::new();
     let mut root = channel();
     let application = root.groups.get_mut("Application").unwrap();
@@ -329,7 +329,7 @@ fn policies_that_do_not_compile_are_named() {
 }
 
 #[test]
-fn a_bad_signature_does_not_spoil_a_later_good_one() {
+fn invalid_signature_does_not_affect_later_valid_one() {
     let world = World::new();
     let good = world.signed_by("client");
     let bad = Signed {

@@ -52,11 +52,11 @@ fn a_refusal_names_policies_and_the_signers_that_count() {
         .unwrap_err()
         .to_string();
     let expected = "policy /Channel/Orderer/Admins for value /Channel/Orderer/BatchSize is not satisfied; \
-                    1 of 3 config signatures count: Org1MSP (";
+                    1 of 3 config signatures accepted: Org1MSP (";
     assert!(error.starts_with(expected), "{error}");
     let error = apply(&current, signed(&update, &[])).unwrap_err().to_string();
     assert!(
-        error.ends_with("not satisfied; 0 of 0 config signatures count"),
+        error.ends_with("not satisfied; 0 of 0 config signatures accepted"),
         "{error}"
     );
 }
@@ -150,7 +150,7 @@ fn an_element_whose_policy_is_missing_cannot_be_changed() {
         refused(&current, &update),
         format!(
             "policy /Channel/Orderer/Nobody for value /Channel/Orderer/BatchSize does not exist; 1 of 1 config \
-             signatures count: OrdererMSP ({})",
+             signatures accepted: OrdererMSP ({})",
             orderer_admin().certificate().subject()
         )
     );

@@ -173,14 +173,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_mutated_update_is_refused_or_does_what_it_declares(
+    fn mutated_update_is_rejected_or_matches_its_explanation(
         which in 0..2_usize,
         flips in vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
     ) {
         let mut update = accepted_updates().swap_remove(which);
-        for (place, byte) in &flips {
-            let place = place.index(update.len());
-            update[place] = *byte;
+        for (position, byte) in &flips {
+            let position = position.index(update.len());
+            update[position] = *byte;
         }
         check_effect(&channel("raft-three"), &sign_by_all(&update))?;
     }
@@ -188,9 +188,9 @@ proptest! {
     #[test]
     fn a_mutated_signed_update_never_panics(flips in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
         let mut data = sign_by_all(&accepted_updates().swap_remove(0)).to_vec();
-        for (place, byte) in &flips {
-            let place = place.index(data.len());
-            data[place] = *byte;
+        for (position, byte) in &flips {
+            let position = position.index(data.len());
+            data[position] = *byte;
         }
         check_effect(&channel("raft-three"), &data.into())?;
     }

@@ -65,8 +65,8 @@ pub enum ConsenterError {
 }
 
 impl Problem {
-    /// Whether it concerns the enrolment certificate. An invalid TLS certificate in the config may be harmless, since a node
-    /// can use a renewed one.
+    /// Whether the problem concerns the enrolment certificate. An invalid TLS certificate in the config may be
+    /// harmless, since a node can use a renewed one.
     pub fn is_about_identity(&self) -> bool {
         !matches!(self, Self::ServerTls(_) | Self::ClientTls(_))
     }

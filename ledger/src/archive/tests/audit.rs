@@ -130,7 +130,10 @@ fn empty_or_other_archive_is_refused_and_left_untouched() {
     let first = pruned.first();
     for wrong in [&empty, &of_other_node] {
         let error = archive_and_prune(&mut pruned.store, &archive_on(wrong), usize::MAX).unwrap_err();
-        assert!(error.to_string().contains("is empty or another one"), "{error}");
+        assert!(
+            error.to_string().contains("is empty or is a different archive"),
+            "{error}"
+        );
     }
     assert!(empty.root().list().unwrap().is_empty());
     assert_eq!(pruned.first(), first);
@@ -279,7 +282,7 @@ fn adoption_finds_the_objects_between_two_gaps() {
 }
 
 #[test]
-fn adoption_takes_no_objects_of_another_chain_between_two_gaps() {
+fn adoption_ignores_objects_of_another_chain_between_gaps() {
     let pruned = Pruned::without_record();
     for segment in 2..=5 {
         pruned.delete(&pruned.prefix(segment), ".json");
@@ -296,7 +299,7 @@ fn adoption_takes_no_objects_of_another_chain_between_two_gaps() {
 }
 
 #[test]
-fn segment_archived_after_a_failed_prune_is_no_gap() {
+fn segment_archived_after_failed_prune_is_not_a_gap() {
     let mut pruned = Pruned::new();
     let segment = pruned.store.reader().segments()[0];
     pruned

@@ -84,7 +84,7 @@ fn numbers(blocks: &[BlockNumber]) -> Vec<u64> {
 }
 
 #[test]
-fn pruning_keeps_what_identifies_and_verifies_the_chain() {
+fn pruning_keeps_blocks_that_identify_and_verify_the_chain() {
     let (disk, blocks) = (SimDisk::new(1), chain(40, &[7, 8, 20], 1));
     let mut store = store_with(&disk, &blocks);
     archive_and_prune(&mut store, &archive_on(&SimDisk::new(1)), usize::MAX).unwrap();

@@ -28,13 +28,13 @@ const UNFINISHED: &str = "repair.tmp";
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// There is no such block yet, or it is pruned.
-    #[error("block {0} is in no segment file")]
+    #[error("block {0} is not in any segment file")]
     NoSuchBlock(BlockNumber),
     /// The block is not the next missing one.
     #[error("block {got} is out of order, expected block {expected}")]
     NotNext { expected: BlockNumber, got: BlockNumber },
     /// The block exceeds the maximum record size.
-    #[error("block {0} is too long to be stored")]
+    #[error("block {0} is too large to store")]
     TooLarge(BlockNumber),
     /// The blocks that are being written cannot be made durable.
     #[error(transparent)]
@@ -91,7 +91,7 @@ impl BlockStore {
     /// Fails if the repair is incomplete, or on an I/O error.
     pub fn finish_repair(&mut self, mut repair: SegmentRepair) -> Result<(), RepairError> {
         if repair.segment < self.shared.locator.first() {
-            // It was pruned meanwhile.
+            // The segment was pruned during the repair.
             return Ok(());
         }
         repair.replace_old()?;

@@ -54,7 +54,7 @@ fn repair(
     Ok(gaps)
 }
 
-/// The numbers of the blocks that are there as they were written; the others must be another orderer's copies.
+/// Returns the numbers of the unchanged blocks. All other blocks must be another orderer's copies.
 fn originals(store: &BlockStore, blocks: &[SealedBlock]) -> Vec<u64> {
     let read: Vec<_> = store.reader().iter(BlockNumber(0)).map(Result::unwrap).collect();
     assert_eq!(read.len(), blocks.len());
@@ -70,7 +70,7 @@ fn originals(store: &BlockStore, blocks: &[SealedBlock]) -> Vec<u64> {
 }
 
 /// The file with block `number`, and where its record begins.
-fn place(store: &BlockStore, number: u64) -> (PathBuf, u64) {
+fn record_location(store: &BlockStore, number: u64) -> (PathBuf, u64) {
     let number = BlockNumber(number);
     let start = store.shared.locator.find(number);
     let (_, start, _) = store.shared.locate(start, number).unwrap();
@@ -91,7 +91,7 @@ fn any_damaged_block_is_replaced_by_the_longer_one_of_another_and_the_rest_stays
         for at in [3, 40] {
             let (disk, index) = (SimDisk::new(1), Arc::default());
             let mut store = filled(&disk, &index, &blocks);
-            let (file, offset) = place(&store, number);
+            let (file, offset) = record_location(&store, number);
             disk.flip_bit(&file, offset + at, 2).unwrap();
             let error = store.reader().check(BlockNumber(number)).unwrap_err();
             assert_eq!(error.block(), Some(BlockNumber(number)));
@@ -118,14 +118,14 @@ fn any_damaged_block_is_replaced_by_the_longer_one_of_another_and_the_rest_stays
 }
 
 #[test]
-fn several_damaged_blocks_a_cut_file_and_a_missing_one_are_replaced() {
+fn corrupt_blocks_truncated_and_missing_files_are_repaired() {
     let blocks = chain(60);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     let store = filled(&disk, &index, &blocks);
     let files = segment::list(&*disk.root()).unwrap().segments;
-    let (file, offset) = place(&store, 0);
+    let (file, offset) = record_location(&store, 0);
     disk.flip_bit(&file, offset + 50, 0).unwrap();
-    let (file, offset) = place(&store, 1);
+    let (file, offset) = record_location(&store, 1);
     disk.flip_bit(&file, offset + 1, 0).unwrap();
     drop(store);
     let cut = disk.root().open(&segment::file_name(files[3])).unwrap();
@@ -211,7 +211,7 @@ fn appends_continue_during_repair_of_active_file() {
     let blocks = chain(12);
     let (disk, index) = (SimDisk::new(1), Arc::default());
     let mut store = filled(&disk, &index, &blocks[..6]);
-    let (file, offset) = place(&store, 4);
+    let (file, offset) = record_location(&store, 4);
     disk.flip_bit(&file, offset + 40, 2).unwrap();
     let mut repair = store.begin_repair(BlockNumber(4)).unwrap();
     store.append(&blocks[6]).unwrap();
@@ -243,7 +243,7 @@ fn damaged_block_is_read_from_spare_and_reported() {
         store.keep_copy(&blocks[copied]).unwrap();
         assert_eq!(store.copied(), Some(BlockNumber(copied as u64)));
     }
-    let (file, offset) = place(&store, 3);
+    let (file, offset) = record_location(&store, 3);
     disk.flip_bit(&file, offset + 40, 2).unwrap();
     let reported = Arc::new(std::sync::Mutex::new(Vec::new()));
     let seen = Arc::clone(&reported);
@@ -276,7 +276,7 @@ fn repaired_file_is_synced_before_finishing() {
 }
 
 #[test]
-fn a_repair_that_lacks_blocks_replaces_nothing() {
+fn incomplete_repair_replaces_nothing() {
     let blocks = chain(5);
     let (disk, index) = (SimDisk::new(1), Arc::default());
     let mut store = filled(&disk, &index, &blocks);
@@ -285,7 +285,7 @@ fn a_repair_that_lacks_blocks_replaces_nothing() {
         store.begin_repair(BlockNumber(5)),
         Err(RepairError::NoSuchBlock(_))
     ));
-    let (file, offset) = place(&store, 2);
+    let (file, offset) = record_location(&store, 2);
     disk.flip_bit(&file, offset + 40, 2).unwrap();
     assert!(repair.next_gap().unwrap().is_some());
     assert!(store.finish_repair(repair).is_err());
@@ -301,7 +301,7 @@ fn crash_during_repair_loses_no_other_block() {
         let (disk, index) = (SimDisk::new(seed), Arc::default());
         let mut store = filled(&disk, &index, &blocks);
         let number = seed % 19;
-        let (file, offset) = place(&store, number);
+        let (file, offset) = record_location(&store, number);
         disk.flip_bit(&file, offset + 40, 2).unwrap();
         disk.stop_after(seed / 19);
         let finished = repair(&mut store, number, &blocks).is_ok();

@@ -215,7 +215,7 @@ fn variables_that_set_no_key_are_named() {
         ("PATH", "/bin"),
     ];
     let config = parse_with("", &variables).expect("a good file");
-    let told = "these environment variables set no key: ORDERER_GENERAL_GENESISPROFILE, ORDERER_GENERAL_LISTENPRT \
+    let told = "these environment variables do not match any key: ORDERER_GENERAL_GENESISPROFILE, ORDERER_GENERAL_LISTENPRT \
                 (did you mean ORDERER_GENERAL_LISTENPORT?)";
     assert!(
         config.warnings.iter().any(|warning| warning == told),

@@ -109,7 +109,7 @@ fn a_raft_log_or_a_data_folder_of_a_reference_orderer_is_told_in_the_words_of_th
             "wal/ch1/0000000000000000-0000000000000000.wal",
             "is part of a raft log of the reference",
         ),
-        ("data/index/CURRENT", "is a data folder of the reference"),
+        ("data/index/CURRENT", "is a Fabric data folder"),
     ] {
         let world = World::good("");
         let wal = world.path().join("wal").display().to_string();

@@ -263,7 +263,7 @@ where
                 this.await_client_close();
             }
         }
-        // Closing a socket with unread input resets the connection, and the client might lose its last answers.
+        // Closing a socket with unread input resets the connection, and the client might lose its last responses.
         if matches!(this.closing, Closing::AwaitingClient) {
             ready!(this.poll_client_close(context));
         }

@@ -3,7 +3,7 @@
 //! ```text
 //! bytes in ──> frames ──> pings: too many? ──────┐
 //!                 └─────> headers: complete? ────┴─> GOAWAY, then the end of the connection
-//! bytes out ─> frames ──> answers reset the count of pings
+//! bytes out ─> frames ──> responses reset the ping count
 //! ```
 //!
 //! The HTTP/2 library responds to pings without notifying the application, and waits indefinitely for the preface and

@@ -30,7 +30,7 @@ impl Pings {
         self.strikes = 0;
     }
 
-    /// Counts a ping; true if it is one too many. A ping that is not early resets the count.
+    /// Counts a ping, and returns true if it exceeds the limit. A ping that is not early resets the count.
     pub fn is_too_many(&mut self, now: Instant) -> bool {
         let last = self.last.replace(now);
         let is_too_soon = last.is_some_and(|last| now.saturating_duration_since(last) < self.interval_min);

@@ -39,7 +39,7 @@ pub fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     })
 }
 
-/// Whether the key has a pass phrase, which a server cannot ask for.
+/// Whether the key has a passphrase, which a server cannot prompt for.
 fn is_encrypted(file: &[u8]) -> bool {
     let text = String::from_utf8_lossy(file);
     Signer::from_pem(&text).err() == Some(KeyError::Encrypted)

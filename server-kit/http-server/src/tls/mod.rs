@@ -50,7 +50,7 @@ pub enum TlsError {
     #[error("cannot read {}: {source}", .file.display())]
     Unreadable { file: PathBuf, source: std::io::Error },
     /// The file holds no certificate or no key.
-    #[error("{} holds no {what} in PEM form", .file.display())]
+    #[error("{} contains no {what} in PEM format", .file.display())]
     Missing {
         file: PathBuf,
         /// `certificate` or `private key`.

@@ -59,7 +59,7 @@ async fn bind_waits_for_address_held_by_exiting_process() {
         drop(held);
     };
     let (bound, ()) = tokio::join!(bind(&listen), release);
-    bound.expect("free by now");
+    bound.expect("the port is free");
 }
 
 fn grpc(settings: &ServerTls) -> Acceptor {
@@ -127,7 +127,7 @@ async fn exported_keys_match_and_are_unique_per_connection() {
             .get_ref()
             .1
             .export_keying_material([0; 32], b"label", Some(b"context"));
-        let exported = exported.expect("the handshake is over");
+        let exported = exported.expect("the handshake is complete");
         assert_eq!(session.keying_material(b"label", b"context"), Some(exported));
         assert_ne!(session.keying_material(b"label", b"another"), Some(exported));
         assert!(!keys.contains(&exported));
@@ -145,7 +145,7 @@ async fn required_client_certificate_must_chain_to_configured_ca() {
 
     greet(&client(&ours, Some(&ours.issue("client"))), server.addr)
         .await
-        .expect("one of ours");
+        .expect("a certificate from the trusted CA is accepted");
     for refused in [
         None,
         Some(theirs.issue("stranger")),
@@ -197,7 +197,7 @@ async fn http_listener_verifies_presented_certificate() {
         .expect("none is fine");
     greet(&client(&ours, Some(&ours.issue("client"))), server.addr)
         .await
-        .expect("one of ours");
+        .expect("a certificate from the trusted CA is accepted");
     let stranger = greet(&client(&ours, Some(&theirs.issue("stranger"))), server.addr).await;
     assert!(
         stranger.is_err(),
@@ -249,7 +249,7 @@ async fn version_1_client_certificate_is_accepted_but_cannot_issue() {
         let mut server = serve(grpc(&files.settings(required, &[ours.pem()]))).await;
         greet(&client(&ours, Some(&member)), server.addr)
             .await
-            .expect("its authority is known");
+            .expect("its CA is trusted");
         let peer = server.peers.recv().await.expect("a peer");
         assert_eq!(peer.certificate(), Some(member.der().as_ref()));
         for stranger in [&friend, &theirs.issue_version_1("stranger")] {
@@ -395,7 +395,7 @@ fn errors_name_the_invalid_file() {
 
     files.write("server.key", "nothing of the kind");
     assert!(
-        message().ends_with("server.key holds no private key in PEM form"),
+        message().ends_with("server.key contains no private key in PEM format"),
         "{}",
         message()
     );
@@ -442,7 +442,7 @@ async fn a_plain_listener_passes_bytes_through() {
     let mut server = serve(Acceptor::for_grpc(None, LIMIT).expect("plain")).await;
     let mut stream = TcpStream::connect(server.addr).await.expect("a connection");
     stream.write_all(b"?").await.expect("written");
-    assert_eq!(stream.read_u8().await.expect("an answer"), b'!');
+    assert_eq!(stream.read_u8().await.expect("a response"), b'!');
     let peer = server.peers.recv().await.expect("a peer");
     assert_eq!(peer.remote_addr, stream.local_addr().expect("an address"));
 }

@@ -74,18 +74,18 @@ fn push_lines(lines: &mut Vec<String>, name: &str, value: &Value, before: Option
 }
 
 fn push_histogram(lines: &mut Vec<String>, name: &str, snapshot: &Snapshot, before: Option<&Snapshot>) {
-    let in_all = snapshot.count() - before.map_or(0, Snapshot::count);
-    for (place, (count, sum)) in snapshot.buckets.iter().enumerate() {
-        let before = before.and_then(|before| before.buckets.get(place));
+    let total_observed = snapshot.count() - before.map_or(0, Snapshot::count);
+    for (position, (count, sum)) in snapshot.buckets.iter().enumerate() {
+        let before = before.and_then(|before| before.buckets.get(position));
         let (count_before, sum_before) = before.copied().unwrap_or_default();
-        let came = count.saturating_sub(count_before);
-        if came == 0 {
+        let observed = count.saturating_sub(count_before);
+        if observed == 0 {
             continue;
         }
-        let mean = (sum - sum_before) / to_f64(came);
-        let sent = came.min((came.saturating_mul(TIMES_MAX) / in_all.max(1)).max(1));
-        let rate = if sent < came {
-            format!("|@{}", to_f64(sent) / to_f64(came))
+        let mean = (sum - sum_before) / to_f64(observed);
+        let sent = observed.min((observed.saturating_mul(TIMES_MAX) / total_observed.max(1)).max(1));
+        let rate = if sent < observed {
+            format!("|@{}", to_f64(sent) / to_f64(observed))
         } else {
             String::new()
         };

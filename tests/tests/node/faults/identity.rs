@@ -257,7 +257,7 @@ async fn wrong_tls_key_error_names_listener_and_file() {
     let key = fs::read(tls.join("server.key")).expect("a key");
     for (bytes, text) in [
         (&noise(1, 300)[..], "server.key"),
-        (b"", "server.key holds no private key in PEM form"),
+        (b"", "server.key contains no private key in PEM format"),
     ] {
         fs::write(tls.join("server.key"), bytes).expect("written");
         let status = network.node.start_in_vain(TIMEOUT);

@@ -72,7 +72,7 @@ proptest! {
 
     #[test]
     fn changed_settings_and_identities_never_panic(
-        place in any::<proptest::sample::Index>(),
+        position in any::<proptest::sample::Index>(),
         flip in 1..=255_u8,
     ) {
         let root = Issuer::root(&Spec::authority("root"), ed25519());
@@ -85,12 +85,12 @@ proptest! {
         let msp = msp(&with);
         let mut wire = config(&with);
         let mut bytes = wire.config.to_vec();
-        let at = place.index(bytes.len());
+        let at = position.index(bytes.len());
         bytes[at] ^= flip;
         wire.config = bytes.into();
         let _ = Msp::new(&wire, MspLevel::V3_0);
         let mut identity = serialized(root.issue_pem(&Spec::leaf("user"), &p256()));
-        let at = place.index(identity.len());
+        let at = position.index(identity.len());
         identity[at] ^= flip;
         if let Ok(identity) = msp.deserialize(&identity) {
             let _ = identity.validate();

@@ -465,7 +465,7 @@ fn nothing_is_left_of_a_copy_that_is_damaged_forged_or_begins_late() {
 fn a_channel_that_is_there_is_never_changed_by_an_import() {
     let world = World::of(&chain()[..2]);
     let failure = import(&world, &copy(&chain())).unwrap_err();
-    assert!(failure.to_string().contains("exists already"), "{failure}");
+    assert!(failure.to_string().contains("already exists"), "{failure}");
     assert_eq!(world.verify().channels[0].height, 2);
 }
 

@@ -13,7 +13,7 @@ use super::*;
 use crate::tls::acceptor::HandshakeError;
 
 /// Connects to `acceptor` as `host` with HTTP/2, and returns the client's and the server's error messages.
-async fn told(acceptor: &Acceptor, tls: &ClientTls, host: &str) -> (String, String) {
+async fn handshake_errors(acceptor: &Acceptor, tls: &ClientTls, host: &str) -> (String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let calling = async {
@@ -81,7 +81,7 @@ async fn invalid_server_certificate_is_explained_on_both_sides() {
         (&good, &ours.pem(), "localhost", "fine", "fine"),
     ] {
         let acceptor = grpc(&Files::new(server).settings(false, &[]));
-        let messages = told(&acceptor, &caller(trusted, None), host).await;
+        let messages = handshake_errors(&acceptor, &caller(trusted, None), host).await;
         assert!(
             messages.0.contains(client_says),
             "{client_says} in {}",
@@ -124,7 +124,7 @@ async fn invalid_client_certificate_is_explained_on_both_sides() {
         ),
         (Some(ours.issue("member")), "fine", "fine"),
     ] {
-        let messages = told(&acceptor, &caller(&ours.pem(), shown.as_ref()), "localhost").await;
+        let messages = handshake_errors(&acceptor, &caller(&ours.pem(), shown.as_ref()), "localhost").await;
         assert!(
             messages.0.starts_with(client_says),
             "{client_says} in {}",
@@ -143,7 +143,7 @@ async fn protocol_mismatch_is_reported() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let http = Acceptor::for_http(Some(&files.settings(false, &[])), LIMIT).expect("good files");
-    let messages = told(&http, &caller(&ours.pem(), None), "localhost").await;
+    let messages = handshake_errors(&http, &caller(&ours.pem(), None), "localhost").await;
     assert!(
         messages.0.starts_with("the server uses another protocol"),
         "{}",
@@ -202,8 +202,8 @@ fn server_certificate_without_names_is_rejected() {
         assert!(check(good).is_ok());
     }
     let refused = check(&ours.issue_version_1("server")).expect_err("no names");
-    let told = certificate_fault(&refused);
+    let handshake_errors = certificate_fault(&refused);
     let begin =
         "it is not valid for localhost: it has no subjectAltName, which X.509 version 1 does not support";
-    assert!(told.starts_with(begin), "{told}");
+    assert!(handshake_errors.starts_with(begin), "{handshake_errors}");
 }
