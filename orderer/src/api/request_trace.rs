@@ -19,7 +19,7 @@ use supervisor::Task;
 use crate::LOGGER;
 
 const QUEUE_MAX: usize = 4096;
-/// Most bytes of queued requests.
+/// Maximum total size of queued requests.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 /// Shortest time between two log lines about lost requests.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,7 +55,7 @@ impl RequestTrace {
     /// Starts the thread. It creates the folder, and tries again with each request if that fails.
     ///
     /// # Errors
-    /// The operating system refused the thread.
+    /// Returns an error if the thread cannot be spawned.
     pub fn start(folder: PathBuf, function: &'static str) -> io::Result<Self> {
         let (queue, queued) = crossbeam_channel::bounded(QUEUE_MAX);
         let queued_bytes = Arc::<AtomicUsize>::default();
@@ -72,7 +72,7 @@ impl RequestTrace {
         Task::scoped("trace").spawn_thread(move || writer.run())?;
         tracing::warn!(
             target: LOGGER,
-            "every {function} request is saved to a file in {}: use this only while you look into a problem",
+            "every {function} request is saved to a file in {}: enable this only for debugging",
             folder.display()
         );
         Ok(Self(Arc::new(Shared {
@@ -89,7 +89,7 @@ impl RequestTrace {
         &self.0.folder
     }
 
-    /// Queues a request, if there is room for it. Never waits.
+    /// Queues a request, or drops it if the queue is full. Never blocks.
     pub fn keep(&self, request: &Bytes) {
         let shared = &*self.0;
         let number = shared.number.fetch_add(1, Ordering::Relaxed);
@@ -132,7 +132,7 @@ struct Writer {
 
 impl Writer {
     fn run(self) {
-        // So that a wrong path is logged at the start.
+        // Create the directory now so that an invalid path is logged at startup.
         if let Err(error) = fs::create_dir_all(&self.folder) {
             self.losses.lost_for("folder", &error.to_string());
         }
@@ -145,7 +145,7 @@ impl Writer {
         }
     }
 
-    /// Deletes a file that it cannot finish: half a request would mislead.
+    /// Deletes the file if the write fails, since a partial request would be misleading.
     fn write(&self, request: &Request) -> io::Result<()> {
         let path = self.folder.join(&request.name);
         let open = || {
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn each_request_is_a_file_of_its_own_with_its_bytes() {
+    fn each_request_is_written_to_its_own_file() {
         let parent = tempfile::tempdir().unwrap();
         let folder = parent.path().join("deep/traces");
         let trace = RequestTrace::start(folder.clone(), "Broadcast").unwrap();
@@ -215,10 +215,10 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_cannot_be_written_costs_files_and_nothing_else() {
+    fn unwritable_directory_only_loses_trace_files() {
         let parent = tempfile::tempdir().unwrap();
         let folder = parent.path().join("traces");
-        // Where the folder should be is a file.
+        // A file occupies the directory's path.
         fs::write(&folder, b"in the way").unwrap();
         let trace = RequestTrace::start(folder.clone(), "Deliver").unwrap();
         let large = Bytes::from(vec![0; 1 << 20]);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_bounded() {
+    fn trace_queue_is_bounded() {
         // Kept, but never read.
         let (queue, _queued) = crossbeam_channel::bounded(QUEUE_MAX);
         let folder = PathBuf::from("nowhere");

@@ -1,25 +1,24 @@
-//! How long to wait before the next attempt. Pure.
+//! Reconnect backoff. Pure.
 
 use std::time::Duration;
 
 use crate::config::Backoff;
 
-/// Pauses of the first attempts: a peer that is restarted must be reached soon, since failing over and catching up
-/// hang on it.
+/// Initial delays. They are short because failover and catch-up depend on reaching a restarted peer quickly.
 const FIRST_PAUSES: [Duration; 4] = [
     Duration::from_millis(20),
     Duration::from_millis(50),
     Duration::from_millis(100),
     Duration::from_millis(200),
 ];
-/// How often the last of them is made before the configured pauses begin: for about ten seconds.
+/// Number of quick attempts (about ten seconds) before the configured backoff applies.
 const QUICK_ATTEMPTS: u32 = 50;
 
-/// The pauses between attempts to connect to one peer.
+/// Backoff between connection attempts to one peer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pauses {
     settings: Backoff,
-    /// Attempts that failed in a row.
+    /// Number of consecutive failures.
     failed: u32,
 }
 
@@ -28,12 +27,12 @@ impl Pauses {
         Self { settings, failed: 0 }
     }
 
-    /// The next attempt is the first one again.
+    /// Restarts the backoff sequence.
     pub(super) fn reset(&mut self) {
         self.failed = 0;
     }
 
-    /// After a failed attempt: how long to wait before the next one.
+    /// Records a failed attempt and returns the delay before the next one.
     pub(super) fn next(&mut self) -> Duration {
         let attempt = self.failed;
         self.failed = self.failed.saturating_add(1);
@@ -52,8 +51,8 @@ impl Pauses {
     }
 }
 
-/// The pauses before a stream that the peer ended is opened again. Without a bound of their own, a removed node would
-/// keep the others busy with refusals.
+/// Backoff before reopening a stream that the peer closed. Without it, a removed node would keep the others busy
+/// rejecting its streams.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StreamPauses(sdk::Backoff);
 
@@ -66,7 +65,7 @@ impl StreamPauses {
         Self(sdk::Backoff::new(Self::SHORTEST, STREAM_PAUSE_MAX))
     }
 
-    /// How long to wait, the stream having lived for `lived`.
+    /// Returns the delay after a stream that was open for `lived`.
     pub(super) fn next(&mut self, lived: Duration) -> Duration {
         if lived > STREAM_PAUSE_MAX {
             self.0.reset();
@@ -86,7 +85,7 @@ mod tests {
     };
 
     #[test]
-    fn attempts_are_quick_at_first_and_then_as_configured() {
+    fn quick_retries_precede_the_configured_backoff() {
         let mut pauses = Pauses::new(SETTINGS);
         let quick: Duration = (0..QUICK_ATTEMPTS).map(|_| pauses.next()).sum();
         assert!(
@@ -101,14 +100,14 @@ mod tests {
     }
 
     #[test]
-    fn no_pause_is_longer_than_configured() {
+    fn delay_never_exceeds_the_configured_maximum() {
         let max = Duration::from_millis(30);
         let mut pauses = Pauses::new(Backoff { max, ..SETTINGS });
         assert_eq!((0..100).map(|_| pauses.next()).max(), Some(max));
     }
 
     #[test]
-    fn a_stream_that_lived_is_opened_again_soon() {
+    fn long_lived_stream_resets_the_backoff() {
         let mut pauses = StreamPauses::new();
         let at_once = Duration::ZERO;
         for _ in 0..20 {

@@ -1,4 +1,4 @@
-//! TLS of calls to other orderers: the own certificate, and how a peer's listener is verified.
+//! TLS for outgoing cluster connections: the client certificate and server verification.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use sdk::tls::{Authorities, ServerInspector, ShiftedClock};
 
 use super::tls_key::{TlsKey, describe};
 
-/// How a peer's listener is verified, beside its name.
+/// How a peer's server certificate is verified, in addition to its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ServerCheck {
-    /// Its certificate has this public key, and comes from an authority that this node trusts.
+    /// The certificate must have this public key and be issued by a CA that this node trusts.
     Key(TlsKey),
-    /// Its certificate comes from one of these authorities, in PEM.
+    /// The certificate must be issued by one of these PEM-encoded CAs.
     Authorities(Bytes),
 }
 
-/// What outgoing connections are made with.
+/// TLS settings for outgoing connections.
 #[derive(Debug)]
 pub(super) struct ClientTls {
     /// This node's certificate and key.
@@ -46,12 +46,12 @@ impl ClientTls {
         self.shown.cert.first().map_or(&[], AsRef::as_ref)
     }
 
-    /// Whether both show the same certificate.
+    /// Returns whether both present the same certificate.
     pub(super) fn shows_the_same(&self, other: &Self) -> bool {
         self.shown.cert == other.shown.cert
     }
 
-    /// Settings for a server, and what is known about it afterwards.
+    /// Returns the client config for `server`, and the verifier that records its certificate.
     pub(super) fn expecting(
         &self,
         server: &ServerCheck,
@@ -81,28 +81,28 @@ impl ClientTls {
     }
 }
 
-/// Keeps the certificate that a server shows, and demands the public key that is expected there.
+/// Records the server's certificate and requires the expected public key.
 #[derive(Debug)]
 pub(super) struct PinnedKeyVerifier {
-    /// None: any that the authorities vouch for.
+    /// `None` accepts any key certified by the CAs.
     key: Option<TlsKey>,
     certificate: Mutex<Option<CertificateDer<'static>>>,
 }
 
 impl PinnedKeyVerifier {
-    /// What the server showed, in DER; none before it did.
+    /// Returns the server's DER certificate, once it has been presented.
     pub(super) fn certificate(&self) -> Option<CertificateDer<'static>> {
         self.certificate.lock().clone()
     }
 
-    /// The expected key, if the server showed another one.
+    /// Returns the expected key if the server presented a different key.
     pub(super) fn missed_key(&self) -> Option<&TlsKey> {
         let certificate = self.certificate.lock();
         let is_other = certificate.as_ref().is_some_and(|shown| !self.is_expected(shown));
         self.key.as_ref().filter(|_| is_other)
     }
 
-    /// What the server showed, in words.
+    /// Describes the server's certificate for error messages.
     pub(super) fn describe(&self) -> String {
         match &*self.certificate.lock() {
             Some(certificate) => describe(certificate),

@@ -1,15 +1,15 @@
-//! Counts what this node has refused from other orderers, and dropped on the way to them.
+//! Counters for rejected incoming and dropped outgoing cluster messages.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use consensus::transport::MessageKind;
 
-/// Why a message of another orderer was refused. Each ends its stream.
+/// Reason for rejecting a message from another orderer. Every rejection closes the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RefusalReason {
-    /// The caller showed no TLS certificate.
+    /// The caller presented no TLS certificate.
     NoCertificate,
-    /// The channel is not ordered here.
+    /// This node does not order the channel.
     UnknownChannel,
     /// The caller's public key belongs to no consenter of the channel.
     NotAuthorized,
@@ -23,7 +23,7 @@ pub enum RefusalReason {
     Bad,
     /// The chain is stopped, or has no cluster.
     NotRunning,
-    /// No leader can order an envelope of other software.
+    /// No leader is available to order an envelope forwarded by another implementation.
     NoLeader,
 }
 
@@ -59,7 +59,7 @@ impl RefusalReason {
 const REASONS: usize = 9;
 const KINDS: usize = 3;
 
-/// Since the start of the process.
+/// Totals since the process started.
 #[derive(Debug, Default)]
 pub struct Counters {
     refused: [AtomicU64; REASONS],
@@ -90,7 +90,7 @@ impl Counters {
         read(&self.connections)
     }
 
-    /// Outgoing streams that were given up because the peer read nothing.
+    /// Outgoing streams that were closed because the peer stopped reading.
     pub fn streams_stalled(&self) -> u64 {
         read(&self.streams_stalled)
     }

@@ -25,7 +25,7 @@ const TCP_IDLE_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Target {
-    /// Name or address.
+    /// Host name or IP address.
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) server: ServerCheck,
@@ -50,7 +50,8 @@ pub(super) enum DialError {
     #[error("cannot connect to {target}: {source}")]
     Tcp { target: Target, source: io::Error },
     #[error(
-        "{target} shows another public key than the channel config has for it: expected {expected}, presented {presented}"
+        "{target} presented a public key that does not match the channel config: expected {expected}, \
+         presented {presented}"
     )]
     OtherKey {
         target: Target,
@@ -65,13 +66,13 @@ pub(super) enum DialError {
     },
     #[error("cannot verify {target}: {source}")]
     Unverifiable { target: Target, source: Cause },
-    #[error("no HTTP/2 with {target}: {source}")]
+    #[error("HTTP/2 handshake with {target} failed: {source}")]
     Http { target: Target, source: h2::Error },
-    #[error("no answer from {target} within {within:?}")]
+    #[error("connection to {target} timed out after {within:?}")]
     Timeout { target: Target, within: Duration },
 }
 
-/// A new connection. The second half must be polled for the first to work.
+/// A new connection. `connection` must be polled for `requests` to make progress.
 pub(super) struct NewConnection {
     pub(super) requests: SendRequest<Bytes>,
     pub(super) connection: Connection<TlsConnection, Bytes>,
@@ -137,8 +138,8 @@ fn http2() -> Builder {
     builder
 }
 
-/// A peer that vanished must be noticed soon: when the network is back, TCP alone would wait as long again before it
-/// retries, and HTTP/2 pings may not be frequent enough (the reference disconnects callers that ping more than once a
+/// Sets socket options to detect a lost peer quickly. After an outage, TCP backoff alone could delay recovery by the
+/// length of the outage, and HTTP/2 pings may be too infrequent (Fabric disconnects callers that ping more than once a
 /// minute).
 fn prepare(stream: &TcpStream, bounds: Bounds) -> io::Result<()> {
     stream.set_nodelay(true)?;
@@ -156,7 +157,7 @@ fn tls_error(target: &Target, shown: &PinnedKeyVerifier, source: io::Error) -> D
     let target = target.clone();
     let presented = shown.describe();
     match shown.missed_key().cloned() {
-        // This node has refused the connection then, whatever else was wrong.
+        // A key mismatch takes precedence over any other error.
         Some(expected) => DialError::OtherKey {
             target,
             expected,

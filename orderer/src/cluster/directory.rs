@@ -1,4 +1,4 @@
-//! Which peers may call for which channel, and as which consenter.
+//! Maps the peers authorized for each channel to their consenter IDs.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -13,7 +13,7 @@ use super::counters::RefusalReason;
 use super::link::Link;
 use super::tls_key::TlsKey;
 
-/// A peer that opens streams for hundreds of channels counts as alive once within this time.
+/// Debounce interval for liveness signals from a peer that opens streams for hundreds of channels.
 const LIVENESS_DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// Why the first message of a stream does not authenticate its sender.
@@ -21,38 +21,38 @@ const LIVENESS_DEBOUNCE: Duration = Duration::from_millis(50);
 pub(super) enum AuthError {
     #[error(transparent)]
     Decode(#[from] prost::DecodeError),
-    #[error("the first message is no NodeAuthRequest")]
+    #[error("the first message is not a NodeAuthRequest")]
     NoRequest,
     #[error("the channel is not ordered here")]
     UnknownChannel,
-    #[error("it is no BFT channel")]
+    #[error("the channel does not use BFT")]
     NotBft,
-    #[error("it calls consenter {to}, and this node is consenter {own}")]
+    #[error("the request is addressed to consenter {to}, but this node is consenter {own}")]
     OtherCallee { to: ConsenterId, own: ConsenterId },
     #[error("the channel has no other consenter {0}")]
     UnknownCaller(ConsenterId),
-    #[error("the request of consenter {0} was made for another TLS session")]
+    #[error("the request from consenter {0} is bound to a different TLS session")]
     OtherSession(ConsenterId),
-    #[error("consenter {0} has another enrolment key in the channel config")]
+    #[error("the request does not match the enrolment key of consenter {0} in the channel config")]
     OtherKey(ConsenterId),
 }
 
-/// The peers of all channels, by the keys that prove who they are.
+/// The peers of all channels, indexed by their authentication keys.
 #[derive(Debug, Default)]
 pub(super) struct Directory {
     channels: RwLock<HashMap<ChannelId, Callers>>,
     /// When each peer last called.
     heard: Mutex<HashMap<CallerKey, Instant>>,
-    /// Peers that run other software.
+    /// Peers that run another implementation.
     others: Mutex<HashSet<CallerKey>>,
 }
 
 /// The peers that may call for a channel.
 #[derive(Debug)]
 pub(super) struct Callers {
-    /// The transport of the channel that set them.
+    /// Identifies the channel transport that registered these peers.
     pub(super) token: u64,
-    /// The id of this node, where calls name it.
+    /// This node's ID, for protocols that address calls by ID.
     pub(super) own: Option<ConsenterId>,
     pub(super) peers: HashMap<CallerKey, Caller>,
 }
@@ -79,7 +79,7 @@ impl Directory {
         self.channels.write().insert(channel.clone(), callers);
     }
 
-    /// Removes the peers that the transport `token` has set, and not those of a later one.
+    /// Removes the peers registered by transport `token`, unless a later transport has replaced them.
     pub(super) fn remove(&self, channel: &ChannelId, token: u64) {
         let mut channels = self.channels.write();
         if channels
@@ -148,7 +148,7 @@ impl Directory {
         channels.values().any(|callers| callers.peers.contains_key(key))
     }
 
-    /// Notes which software a peer runs.
+    /// Records whether a peer runs another implementation.
     pub(super) fn runs(&self, key: &CallerKey, is_other: bool) {
         if !is_other {
             self.others.lock().remove(key);
@@ -168,7 +168,8 @@ impl Directory {
         key.is_some_and(|key| self.others.lock().contains(key))
     }
 
-    /// Notes a call of the peer with `key`: connections and streams to it are tried again at once. Ignores strangers.
+    /// Records a call from the peer with `key` and immediately retries connections and streams to it. Ignores unknown
+    /// keys.
     pub(super) fn heard_of(&self, key: &CallerKey, now: Instant) {
         if !self.knows(key) || !self.is_due(key, now) {
             return;
@@ -198,7 +199,7 @@ impl fmt::Display for CallerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tls(key) => write!(f, "key {key}"),
-            Self::Enrolment(..) => f.write_str("known by its enrolment key, on a BFT channel"),
+            Self::Enrolment(..) => f.write_str("identified by its enrolment key on a BFT channel"),
         }
     }
 }

@@ -13,7 +13,7 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(5);
 /// Checks the certificates of open connections.
 #[derive(Debug)]
 pub(super) struct Expiry {
-    /// How long before its expiry a certificate is warned of.
+    /// How long before expiry the warnings start.
     warning_time: Duration,
     warnings: LogLimiter<String>,
 }

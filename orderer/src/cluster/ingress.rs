@@ -1,9 +1,10 @@
 //! The services `orderer.Cluster/Step` and `orderer.ClusterNodeService/Step`.
 //!
-//! Each message is authorised by itself: its channel must be ordered here, and the caller must be one of the channel's
-//! consenters. That gives the sender's id; nothing in the message does. `Cluster/Step` knows a caller by the public key of
-//! its TLS certificate, and each message names its channel. On `ClusterNodeService/Step` the first message says and proves
-//! both (`node_auth`). A fault ends its own stream only (`docs/spec/behaviour.md` §6.1).
+//! Each message is authorised separately: this node must order its channel, and the caller must be a consenter of that
+//! channel. The sender's ID comes from this lookup, never from the message. `Cluster/Step` identifies a caller by the
+//! public key of its TLS certificate, and each message names its channel. On `ClusterNodeService/Step`, the first
+//! message authenticates both caller and channel (`node_auth`). An error closes only the affected stream
+//! (`docs/spec/behaviour.md` §6.1).
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -33,20 +34,20 @@ use crate::metrics::{Call, Metrics};
 use crate::tasks;
 use crate::tls::Peer;
 
-/// Most messages in one batch.
+/// Maximum number of messages per batch.
 const BATCH_COUNT_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Memory for the large messages that one BFT member is sending. A larger message is received alone.
+/// Memory budget for incoming large messages from one BFT member. A message above the budget is received on its own.
 const MEMBER_BUDGET_BYTES: u32 = 64 << 20;
 /// Upper bound of the bytes that a stream adds around a consensus message.
 const FRAMING_BYTES: usize = 64;
-/// Shortest time between two log lines with the same refusal. Tools may wait for the text after each start of a removed
-/// node, so not much longer (`docs/spec/dropin.md` §2).
+/// Minimum interval between log lines for the same rejection. Keep it short: tools may wait for the line after each
+/// start of a removed node (`docs/spec/dropin.md` §2).
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a stream checks its caller's certificate.
 const CERTIFICATE_PAUSE: Duration = Duration::from_mins(5);
 
-/// The chains that messages are for.
+/// Looks up the destination chains of incoming messages.
 pub trait Receivers: Send + Sync {
     /// The chain of `channel`; none if this node does not order it.
     fn chain(&self, channel: &ChannelId) -> Option<Arc<dyn Chain>>;
@@ -59,17 +60,18 @@ pub struct Step {
     receivers: Arc<dyn Receivers>,
     recv_bytes_max: usize,
     budget: ReceiveBudget,
-    /// Each BFT member has its own: a Byzantine one could hold a shared budget with messages that it never completes.
+    /// One budget per BFT member, since a Byzantine member could exhaust a shared budget with incomplete messages.
     member_budgets: Arc<Mutex<HashMap<CallerKey, ReceiveBudget>>>,
     stopping: watch::Receiver<bool>,
 }
 
 impl Step {
-    /// Accepts messages until `stopping`: of at most `recv_bytes_max` bytes, or as large as a BFT channel needs them.
+    /// Creates a service that runs until `stopping` is set. Messages are limited to `recv_bytes_max` bytes, unless a
+    /// BFT channel needs more.
     ///
-    /// Large messages have a memory budget of their own, and only while they are received: the memory of clients'
-    /// envelopes is released by replication, which must not wait for it. After that, the inbox of each chain is
-    /// bounded.
+    /// Large messages use a separate memory budget, and only while being received: replication frees the memory of
+    /// client envelopes, so it must not wait for that memory. Once received, messages are bounded by each chain's
+    /// inbox.
     pub fn new(
         cluster: Arc<Cluster>,
         receivers: Arc<dyn Receivers>,
@@ -105,7 +107,7 @@ impl Step {
         let directory = &self.cluster.directory;
         directory.heard_of(&key, Instant::now());
         directory.runs(&key, is_other(request.headers()));
-        // A stranger is refused after its first message, and gets no memory for it.
+        // An unknown caller is rejected after its first message, which may not use the large-message budget.
         let bytes_max = if directory.knows(&key) {
             peer.window.widen();
             self.recv_bytes_max
@@ -122,7 +124,7 @@ impl Step {
         self.serve(call, stream.run(messages))
     }
 
-    /// The same for `ClusterNodeService/Step`.
+    /// Serves one call of `ClusterNodeService/Step`.
     pub fn call_node<B>(&self, request: Request<B>, peer: &Peer) -> Response<ReplyBody>
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -149,7 +151,7 @@ impl Step {
             .counting(call.method().messages_received())
     }
 
-    /// Answers with the status that `stream` ends with.
+    /// Spawns `stream` and responds with its final status.
     fn serve(
         &self,
         call: Call,
@@ -165,7 +167,7 @@ impl Step {
         response
     }
 
-    /// The stream of the consenter that the first message is from.
+    /// Authenticates the first message and returns the stream of its sender.
     async fn authenticate<B>(&self, peer: &Peer, messages: &mut MessageStream<B>) -> Result<Stream, Status>
     where
         B: Body<Data = Bytes> + Unpin,
@@ -201,13 +203,13 @@ impl Step {
             .clone()
     }
 
-    /// The status that ends a stream, which is counted and logged.
+    /// Counts and logs a rejection, and returns the status that closes the stream.
     fn refuse(&self, refusal: Refusal, origin: &Origin) -> Status {
         self.tell(&refusal, origin.address);
         refusal.status
     }
 
-    /// The same for a stream that cannot be read any further.
+    /// Counts and logs a read error, and returns the status that closes the stream.
     fn broken(&self, status: Status, origin: &Origin) -> Status {
         // The connection broke, or the caller cancelled the stream.
         if status.code() == Code::Cancelled {
@@ -221,18 +223,19 @@ impl Step {
         counters.count_refused(refusal.reason);
         let count = counters.refused(refusal.reason);
         let text = format!(
-            "Stream of {} ended: {}{}",
+            "Stream from {} ended: {}{}",
             address.ip(),
             Excerpt::message(refusal.status.message()),
             Excerpt::message(&refusal.detail),
         );
         let channel = Excerpt::name(&refusal.channel);
-        let tail = format!("({count} of this kind since the start) channel={channel}");
+        let tail = format!("({count} of this kind since startup) channel={channel}");
         if refusal.lost > 0 {
             let lost = refusal.lost;
-            tracing::warn!(target: LOGGER, "{lost} envelopes that another orderer had accepted are lost: {text} channel={channel}");
+            tracing::warn!(target: LOGGER, "Lost {lost} envelopes that another orderer had accepted: {text} channel={channel}");
         }
-        // A stranger chooses certificate, channel and ids, so a line for each text would be as many as it likes.
+        // An unknown caller controls the certificate, channel and IDs, so rate-limiting by the full text would let it
+        // flood the log.
         let known = Some(&refusal.channel).filter(|channel| self.cluster.directory.has(channel));
         let kind = format!("{:?} {} {known:?}", refusal.reason, address.ip());
         let messages = self.cluster.messages();
@@ -247,15 +250,15 @@ impl Step {
     }
 }
 
-/// True if the caller does not name itself as this software.
+/// Returns true if the caller runs another implementation. Ordain sends no user agent.
 fn is_other(headers: &HeaderMap) -> bool {
     headers.contains_key(USER_AGENT)
 }
 
-/// Where a call comes from.
+/// The origin of a call.
 struct Origin {
     address: SocketAddr,
-    /// The caller's, in DER; empty if it has shown none.
+    /// The caller's DER certificate; empty if none was presented.
     certificate: Bytes,
 }
 
@@ -272,12 +275,12 @@ struct Stream {
     step: Step,
     origin: Origin,
     key: CallerKey,
-    /// None: each message names its own.
+    /// `None` if each message names its channel.
     channel: Option<String>,
 }
 
 impl Stream {
-    /// Passes messages on until the caller ends the stream or a fault does.
+    /// Forwards messages until the caller closes the stream or an error occurs.
     async fn run<B>(self, mut messages: MessageStream<B>) -> Status
     where
         B: Body<Data = Bytes> + Unpin,
@@ -302,8 +305,8 @@ impl Stream {
             self.look_at_certificate(&mut looked_at);
             match self.take_all(&mut batch).await {
                 Ok(()) => {}
-                // The sender has answered for all of its messages before it reads this, so those that are here are
-                // passed on first.
+                // The sender has already acknowledged these envelopes to its clients, so forward all received messages
+                // before reporting the error.
                 Err(refusal) if refusal.reason == RefusalReason::NoLeader => leaderless = Some(refusal),
                 Err(refusal) => return self.step.refuse(refusal, &self.origin),
             }
@@ -328,7 +331,7 @@ impl Stream {
         self.step.recv_bytes_max.max(needed.saturating_add(FRAMING_BYTES))
     }
 
-    /// Passes a batch on. That there is no leader is reported after the last message.
+    /// Forwards a batch. A missing leader is reported only after the last message.
     async fn take_all(&self, batch: &mut Vec<Bytes>) -> Result<(), Refusal> {
         let mut leaderless = Ok(());
         let mut batch = batch.drain(..);
@@ -361,9 +364,9 @@ impl Stream {
             return Err(self.not_authorized(RefusalReason::UnknownChannel, &name));
         };
         if message.is_forgotten() {
-            // Nothing more is read meanwhile: HTTP/2 holds the sender back.
+            // Reading pauses meanwhile, so HTTP/2 applies backpressure to the sender.
             let taken = chain.receive_when_room(from, message).await;
-            // On BFT channels the sender keeps it until it is in a block.
+            // On BFT channels, the sender retains the envelope until it is in a block.
             let is_kept = |error: &ReceiveError| {
                 self.channel.is_some() || matches!(error, ReceiveError::NoLeader { .. })
             };

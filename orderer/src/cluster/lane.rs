@@ -18,13 +18,13 @@ use crate::metrics::family::Lease;
 use crate::metrics::instrument::GaugeGuard;
 use crate::metrics::{Counter, Gauge, Histogram};
 
-/// Most queued bytes of envelopes for a leader.
+/// Maximum size of the envelopes queued for a leader.
 const SUBMIT_BYTES_MAX: usize = 16 << 20;
-/// Most queued bytes of entries for a follower. They are shared with the log, so this holds no copies.
+/// Maximum size of the entries queued for a follower. The buffers are shared with the log, not copied.
 const APPEND_BYTES_MAX: usize = 64 << 20;
-/// Heartbeats and votes that are kept without a connection: only the newest matter.
+/// Number of heartbeats and votes retained while disconnected; only the newest matter.
 const HEARTBEATS_KEPT: usize = 16;
-/// Most bytes that are taken from the queue at once.
+/// Maximum number of bytes dequeued per batch.
 const BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// Number of submit streams that were opened to each peer.
@@ -55,7 +55,7 @@ struct State {
     bytes: usize,
     /// The link serves this lane.
     asked: bool,
-    /// A stream is wanted before there is a message.
+    /// Open a stream even before the first message is queued.
     eager: bool,
 }
 
@@ -64,7 +64,7 @@ enum Phase {
     /// No stream; the next message opens one.
     Ready,
     Open,
-    /// The peer has ended the stream; the next one is opened after a pause.
+    /// The peer closed the stream; it is reopened after a backoff.
     Refused,
     /// The peer is no longer a member.
     Closed,
@@ -112,7 +112,7 @@ impl Lane {
             Phase::Closed => return Err(SendError::UnknownPeer(self.to)),
         };
         match self.kind {
-            // What was queued before is dropped when a stream opens, so it is refused at once.
+            // Reject immediately, since envelopes queued before a stream opens are dropped.
             MessageKind::Submit if state.phase != Phase::Open => {
                 return Err(SendError::NotConnected(self.to));
             }
@@ -133,7 +133,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Has the link open a connection and a stream before there is a message.
+    /// Asks the link to open a connection and a stream before the first message is queued.
     pub(super) fn ask(self: &Arc<Self>) {
         let mut state = self.state.lock();
         state.eager = true;
@@ -147,8 +147,8 @@ impl Lane {
         }
     }
 
-    /// An empty queue accepts any message. One that exceeds the bound by itself also fits behind others: large view data directly
-    /// follows a small `ViewChange`.
+    /// An empty queue accepts any message. A single message above the limit may also follow other messages, because
+    /// large view data directly follows a small `ViewChange`.
     fn is_full(&self, state: &State, size: usize) -> bool {
         let (messages_max, bytes_max) = match self.kind {
             MessageKind::Heartbeat => (self.messages_max, usize::MAX),
@@ -230,7 +230,7 @@ impl Lane {
         self.state.lock().phase == Phase::Closed
     }
 
-    /// A stream has opened. Envelopes that waited for it are dropped: their owner sends them again.
+    /// Marks the stream as open. Queued envelopes are dropped; their owner resends them.
     pub(super) fn opened(&self) {
         let mut state = self.state.lock();
         if state.phase == Phase::Closed {
@@ -247,7 +247,7 @@ impl Lane {
         }
     }
 
-    /// The stream has ended, with its connection or by the peer.
+    /// Marks the stream as closed, either by the peer or by connection loss.
     pub(super) fn ended(&self, by_peer: bool) {
         let mut state = self.state.lock();
         if state.phase == Phase::Closed {
@@ -255,7 +255,7 @@ impl Lane {
         }
         state.phase = if by_peer { Phase::Refused } else { Phase::Ready };
         if self.kind == MessageKind::Heartbeat {
-            // The next connection shows the peer at once that this node is up.
+            // Reopen eagerly, so that the next connection immediately signals to the peer that this node is up.
             state.eager = !by_peer;
         } else {
             clear(&mut state);
@@ -263,12 +263,12 @@ impl Lane {
         }
     }
 
-    /// There is no connection. Entries are sent again once there is one.
+    /// Marks the peer as unreachable. Entries are resent after reconnection.
     pub(super) fn unreachable(&self) {
         self.ended(false);
     }
 
-    /// The pause after a refusal has ended.
+    /// Marks the end of the backoff after a rejection.
     pub(super) fn ready_again(&self) {
         let mut state = self.state.lock();
         if state.phase == Phase::Refused {
@@ -276,7 +276,8 @@ impl Lane {
         }
     }
 
-    /// Ready when a stream is wanted: at once for envelopes, whose owner waits for it, else with the next message.
+    /// Waits until a stream is needed: immediately for envelopes, whose owner waits for the stream, and otherwise at
+    /// the next message.
     pub(super) async fn wanted(&self) {
         let is_submit = self.kind == MessageKind::Submit;
         self.until(|state| is_submit || state.eager || !state.queue.is_empty())
@@ -301,7 +302,7 @@ impl Lane {
         state.phase != Phase::Closed
     }
 
-    /// Waits until `holds` or the lane is closed.
+    /// Waits until the predicate `holds` is true or the lane is closed.
     async fn until(&self, holds: impl Fn(&State) -> bool) {
         loop {
             {
@@ -395,7 +396,7 @@ impl LaneSeries {
     }
 }
 
-/// Exact far above the bounds of the queues.
+/// Converts a queue size; exact for all sizes within the queue limits.
 #[expect(clippy::cast_precision_loss, reason = "queues are bounded far below 2^53")]
 fn to_f64(part: usize) -> f64 {
     part as f64

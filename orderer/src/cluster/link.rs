@@ -6,7 +6,7 @@
 //!                                        └ pause (shorter if the peer calls) <──────┘
 //! ```
 //!
-//! One task runs the connection, its streams and pings, also with 500 channels.
+//! A single task drives the connection, its streams and pings, even with 500 channels.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -37,18 +37,17 @@ use super::stream;
 use crate::config::Backoff;
 use crate::metrics::{Gauge, Metrics};
 
-/// Scripts look here for members that go (`docs/spec/bft.md` §7).
+/// Scripts watch this logger to detect departing members (`docs/spec/bft.md` §7).
 const GRPC: &str = "grpc";
-/// Pause between pings of a connection, and the time for an answer. Servers of the reference disconnect callers that
-/// ping more often.
+/// Ping interval and timeout. Fabric servers disconnect callers that ping more often.
 const PING_PAUSE: Duration = Duration::from_mins(1);
 const PING_TIME_MAX: Duration = Duration::from_secs(20);
 /// Do not log shorter outages: the peer may be restarting.
 const QUIET_TIME: Duration = Duration::from_secs(1);
-/// Pause after a peer has shown another key than the config has. Only another config, which makes another link, or a
-/// restart of the peer, which then calls, can help; and each attempt writes a line to its log.
+/// Backoff after a peer presents a key that does not match the config. Retrying cannot help and fills the peer's log:
+/// the fix is a new config, which creates a new link, or a restart of the peer, which then calls this node.
 const OTHER_KEY_PAUSE: Duration = Duration::from_secs(10);
-/// How long a connection that accepts no streams may take to say why.
+/// How long to wait for the close reason of a connection that accepts no more streams.
 const CLOSE_REASON_TIMEOUT: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +57,7 @@ pub(super) struct LinkSettings {
     pub(super) backoff: Backoff,
 }
 
-/// TLS for outgoing connections; none before the authorities are known, or without a certificate.
+/// TLS settings for outgoing connections; `None` until the CAs are known, or without a certificate.
 pub(super) type CurrentTls = watch::Receiver<Option<Arc<ClientTls>>>;
 
 /// Shared by the link's task and its lanes.
@@ -76,11 +75,11 @@ pub(super) struct Shared {
     /// Open connections, of all links.
     connections: Gauge,
     asking: mpsc::UnboundedSender<Arc<Lane>>,
-    /// The peer has called: the pause before the next attempt ends.
+    /// Notified when the peer calls, to cut the reconnect backoff short.
     sign_of_life: Notify,
-    /// When the peer last called. Streams that it had ended are tried again then.
+    /// Time of the peer's last call, which triggers a retry of the streams it closed.
     heard: watch::Sender<Option<Instant>>,
-    /// Channels whose last stream the peer has ended, unless a later one has lasted.
+    /// Channels whose stream the peer has closed, until a later stream becomes stable.
     refused: Mutex<BTreeSet<ChannelId>>,
 }
 
@@ -91,7 +90,7 @@ pub(super) struct Link {
     task: AbortHandle,
 }
 
-/// What the links of a node share.
+/// State shared by all links of a node.
 #[derive(Clone, Debug)]
 pub(super) struct LinkContext {
     pub(super) settings: LinkSettings,
@@ -103,7 +102,7 @@ pub(super) struct LinkContext {
 }
 
 impl Link {
-    /// Connects once a lane asks. Must be called within a `tokio` runtime.
+    /// Creates a link that connects on the first request from a lane. Must be called within a `tokio` runtime.
     pub(super) fn new(target: Target, parts: LinkContext) -> Self {
         let (asking, asked) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
@@ -139,7 +138,7 @@ impl Link {
         &self.shared
     }
 
-    /// Ends the pause before the next attempt to connect.
+    /// Cuts the reconnect backoff short.
     pub(super) fn wake(&self) {
         if self.shared.is_down.load(Ordering::Relaxed) {
             self.shared.sign_of_life.notify_one();
@@ -197,7 +196,7 @@ struct LinkTask {
     /// Lanes that the link serves.
     lanes: Vec<Arc<Lane>>,
     pauses: Pauses,
-    /// When the first of the last failed attempts was.
+    /// Start of the current run of failed attempts.
     failing_since: Option<Instant>,
 }
 
@@ -224,7 +223,7 @@ impl LinkTask {
         current.clone()
     }
 
-    /// The error is the shortest pause before the next attempt.
+    /// Connects to the peer. On failure, returns the minimum delay before the next attempt.
     async fn dial(&mut self, tls: &ClientTls) -> Result<NewConnection, Duration> {
         let shared = Arc::clone(&self.shared);
         let bounds = Bounds {
@@ -245,7 +244,7 @@ impl LinkTask {
         }
     }
 
-    /// Called once the connection has lasted for a while.
+    /// Called once the connection is stable.
     fn note_success(&mut self) {
         self.pauses.reset();
         let after = self.failing_since.take().map(|since| since.elapsed());
@@ -270,9 +269,9 @@ impl LinkTask {
         tracing::debug!(target: GRPC, "Subchannel Connectivity change to IDLE, last error: connection error: desc = {reason:?}");
         let (messages, now) = (&self.shared.messages, std::time::Instant::now());
         if since.elapsed() >= QUIET_TIME && messages.admit(reason.to_owned(), now).is_some() {
-            tracing::warn!(target: LOGGER, "Peer is not reached: {reason}");
+            tracing::warn!(target: LOGGER, "Peer is unreachable: {reason}");
         } else {
-            tracing::debug!(target: LOGGER, "Peer is not reached: {reason}");
+            tracing::debug!(target: LOGGER, "Peer is unreachable: {reason}");
         }
     }
 
@@ -299,9 +298,10 @@ impl LinkTask {
             tracing::debug!(target: LOGGER, "Connection to {} ended: {reason}", self.shared.target);
             return;
         }
-        // A peer that refuses our certificate disconnects only now, and must not be called in a tight loop.
+        // A peer that rejects this node's certificate disconnects only after the handshake. Back off to avoid a tight
+        // loop.
         let target = &self.shared.target;
-        self.note_failure(&format!("connection to {target} ended at once: {reason}"));
+        self.note_failure(&format!("connection to {target} closed immediately: {reason}"));
         self.pause(Duration::ZERO).await;
     }
 
@@ -334,8 +334,8 @@ impl LinkTask {
         loop {
             tokio::select! {
                 ended = connection.as_mut() => return closed(ended),
-                () = pings.as_mut() => return format!("no answer to a ping within {PING_TIME_MAX:?}"),
-                () = renewed.as_mut() => return "this node has another TLS certificate now".to_owned(),
+                () = pings.as_mut() => return format!("ping timed out after {PING_TIME_MAX:?}"),
+                () = renewed.as_mut() => return "this node's TLS certificate has changed".to_owned(),
                 () = lasting.as_mut(), if !lasted => {
                     lasted = true;
                     self.note_success();
@@ -352,27 +352,27 @@ impl LinkTask {
                 }
             }
         }
-        // The connection reports its own fault in a moment.
+        // The connection should report its own error shortly.
         match tokio::time::timeout(CLOSE_REASON_TIMEOUT, connection.as_mut()).await {
             Ok(ended @ Err(_)) => closed(ended),
-            _ => "it takes no more streams".to_owned(),
+            _ => "the connection accepts no more streams".to_owned(),
         }
     }
 }
 
-/// Why a connection ended that this node has not closed.
+/// Describes why a connection ended without this node closing it.
 fn closed(ended: Result<(), h2::Error>) -> String {
     tracing::debug!(target: GRPC, "Closing: connection error: desc = \"error reading from server: EOF\"");
     match ended {
-        Ok(()) => "it was closed".to_owned(),
+        Ok(()) => "closed by the peer".to_owned(),
         Err(error) => error.to_string(),
     }
 }
 
-/// Ready when a ping is not answered in time. Calls `each_time` at the start and about once a minute.
+/// Completes when a ping times out. Calls `each_time` at the start and about once a minute.
 async fn keep_alive(ping_pong: Option<PingPong>, each_time: impl Fn()) {
     let Some(mut ping_pong) = ping_pong else {
-        return std::future::pending().await; // h2 hands it out once, and this is the once
+        return std::future::pending().await; // unreachable: h2 returns the handle on the first call
     };
     loop {
         each_time();
@@ -387,7 +387,7 @@ async fn keep_alive(ping_pong: Option<PingPong>, each_time: impl Fn()) {
     }
 }
 
-/// Ready when this node has another certificate than `shown`.
+/// Completes when this node's certificate differs from `shown`.
 async fn renewed(mut current: CurrentTls, shown: &ClientTls) {
     let is_other = |tls: &Option<Arc<ClientTls>>| tls.as_ref().is_some_and(|tls| !tls.shows_the_same(shown));
     if current.wait_for(is_other).await.is_err() {

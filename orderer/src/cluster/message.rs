@@ -28,17 +28,18 @@ const SUBMIT_PAYLOAD: u32 = 3;
 const NODE_CONSENSUS_PAYLOAD: u32 = 1;
 /// Field of `NodeTransactionOrderRequest`.
 const NODE_SUBMIT_PAYLOAD: u32 = 2;
-/// Shorter payloads are copied behind one another.
+/// Payloads below this size are copied into a contiguous buffer.
 const COPIED_BYTES_MAX: usize = 4 << 10;
 
-/// A `ClusterNodeServiceStepRequest` with an envelope, as [`OrderRequest`] has that.
+/// A `ClusterNodeServiceStepRequest` that carries an [`OrderRequest`].
 #[derive(Clone, PartialEq, prost::Message)]
 struct OrderStep {
     #[prost(message, optional, tag = "2")]
     request: Option<OrderRequest>,
 }
 
-/// A `NodeTransactionOrderRequest` whose envelope is kept as it was received: blocks have its unknown fields too.
+/// A `NodeTransactionOrderRequest` whose envelope is kept as raw bytes, so that its unknown fields are preserved in
+/// blocks.
 #[derive(Clone, PartialEq, prost::Message)]
 struct OrderRequest {
     #[prost(uint64, tag = "1")]
@@ -49,7 +50,7 @@ struct OrderRequest {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum MessageError {
-    #[error("message does not decode: {0}")]
+    #[error("cannot decode the message: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("message is neither a Submit nor a Consensus request")]
     NeitherKind,
@@ -82,7 +83,7 @@ pub(super) fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageEr
     }
 }
 
-/// Decodes one `ClusterNodeServiceStepRequest` behind the first.
+/// Decodes a `ClusterNodeServiceStepRequest` that follows the authentication message.
 pub(super) fn decode_node(bytes: Bytes) -> Result<ClusterMessage, MessageError> {
     match ClusterNodeServiceStepRequest::decode(bytes.clone())?.payload {
         Some(NodePayload::NodeConrequest(request)) => {
@@ -90,7 +91,8 @@ pub(super) fn decode_node(bytes: Bytes) -> Result<ClusterMessage, MessageError> 
         }
         Some(NodePayload::NodeTranrequest(_)) => {
             let request = OrderStep::decode(bytes)?.request.unwrap_or_default();
-            // It may wait for long, and must not keep in memory what a liar has put around it.
+            // Copy the envelope: it may be queued for a long time and must not retain padding added by a Byzantine
+            // sender.
             let envelope = Bytes::copy_from_slice(&request.payload);
             Ok(ClusterMessage::Submit {
                 envelope: Envelope::from_received(envelope)?,
@@ -153,7 +155,7 @@ impl Outgoing {
                 };
                 self.push_request(CONSENSUS_REQUEST, &rest, NODE_CONSENSUS_PAYLOAD, payload);
             }
-            // Others send no config sequence either, and their receivers verify each envelope.
+            // Other implementations send no config sequence either, and their receivers verify every envelope.
             ClusterMessage::Submit { envelope, .. } => {
                 let rest = NodeTransactionOrderRequest::default();
                 self.push_request(SUBMIT_REQUEST, &rest, NODE_SUBMIT_PAYLOAD, envelope.into_entry());
@@ -175,7 +177,7 @@ impl Outgoing {
         std::mem::take(&mut self.pieces)
     }
 
-    /// `rest` is the request without its payload, which is written behind it: fields may have any order.
+    /// `rest` is the request without its payload. The payload is encoded last, since protobuf allows any field order.
     fn push_request(&mut self, request: u32, rest: &impl prost::Message, field: u32, payload: Bytes) {
         let payload_len = match payload.len() {
             0 => 0,
@@ -259,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_any_length_come_back_as_they_were() {
+    fn messages_of_any_length_round_trip() {
         let mark = ForwardMark {
             term: 4,
             incarnation: u64::MAX,
@@ -322,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn an_envelope_that_is_passed_on_keeps_its_unknown_fields() {
+    fn forwarded_envelope_keeps_unknown_fields() {
         let received = Bytes::from_static(&[0x0a, 1, b'p', 0x12, 1, b's', 0x1a, 1, b'u']);
         let message = ClusterMessage::Submit {
             envelope: Envelope::from_received(received).unwrap(),
@@ -336,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_payload_is_sent_from_where_it_is() {
+    fn large_payload_is_not_copied() {
         let payload = Bytes::from(vec![7; COPIED_BYTES_MAX]);
         let mut outgoing = Outgoing::default();
         let message = ClusterMessage::Consensus {
@@ -348,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_told() {
+    fn invalid_message_returns_an_error() {
         assert_eq!(decode(Bytes::new()), Err(MessageError::NeitherKind));
         assert_eq!(decode_node(Bytes::new()), Err(MessageError::NeitherKind));
         assert!(matches!(

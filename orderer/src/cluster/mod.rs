@@ -12,27 +12,27 @@
 //! | module | holds |
 //! |---|---|
 //! | [`ingress`] | the services: authorise each message and pass it on |
-//! | `refusal` | why a stream is ended |
+//! | `refusal` | reasons for closing a stream |
 //! | `directory` | which peers may call for which channel |
 //! | `transport` | one channel's peers and their lanes |
 //! | `lane` | the queue for one channel, peer and kind |
 //! | `link` | one connection, replaced when it breaks |
 //! | `stream` | one `Step` stream |
-//! | `protocol` | in what the two services differ |
-//! | `node_auth` | the message that proves who calls on BFT channels |
+//! | `protocol` | differences between the two services |
+//! | `node_auth` | caller authentication on BFT channels |
 //! | `dial`, `client_tls` | TCP, TLS with the expected server, HTTP/2 |
 //! | [`tls_key`] | the public keys by which orderers identify each other |
 //! | `message` | encoding |
-//! | `backoff` | pauses between attempts |
-//! | `expiry`, [`counters`] | warnings of certificates; counts of refused and dropped messages |
+//! | `backoff` | reconnect backoff |
+//! | `expiry`, [`counters`] | certificate expiry warnings; counts of refused and dropped messages |
 //! | [`catchup`] | fetches blocks that the node lacks |
-//! | [`onboarding`] | follows channels of which this node is no consenter |
+//! | [`onboarding`] | follows channels in which this node is not a consenter |
 //!
-//! Flow control: a consenter's connection gets large windows (`http_server::window`), and a stream that is not read delays
-//! no other. Only streams with envelopes of other software stay unread while the chain's inbox is full; other messages are
-//! dropped then, and sent again.
+//! Flow control: a consenter's connection gets large windows (`http_server::window`), and an unread stream does not
+//! delay other streams. While a chain's inbox is full, only streams with envelopes from other implementations are
+//! paused; other messages are dropped and later resent.
 //!
-//! Not here: what the messages mean (`consensus`).
+//! The messages are interpreted in `consensus`.
 
 mod backoff;
 pub mod catchup;
@@ -88,7 +88,7 @@ pub use counters::{Counters, RefusalReason};
 pub use ingress::{Receivers, Step};
 pub use tls_key::TlsKey;
 
-/// Logger of this part; the name is the one operators know from the reference.
+/// Logger name of this module, the same as in Fabric.
 pub const LOGGER: &str = "orderer.common.cluster";
 
 /// The method for raft channels.
@@ -96,25 +96,26 @@ pub const STEP: &str = "/orderer.Cluster/Step";
 /// The method for BFT channels.
 pub const NODE_STEP: &str = "/orderer.ClusterNodeService/Step";
 
-/// Interval between messages about the same trouble with another orderer.
+/// Minimum interval between log messages about the same peer error.
 const MESSAGE_INTERVAL: Duration = Duration::from_mins(1);
-/// Interval between warnings that a config has another certificate for this node.
+/// Interval between warnings that a config lists a different certificate for this node.
 const OTHER_KEY_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Separates a fault from the advice in texts.
 pub const NEXT: &str = "; next: ";
 
-/// What to do if a config with `members` members has another key for this node, at `address`.
+/// Returns advice for when a config with `members` members lists a different key for this node at `address`.
 pub fn key_mismatch_advice(address: &str, members: usize) -> String {
     if members == 1 {
         return String::from(
-            "give the node its old certificate and key back and restart it, since no other node can order a config update. \
-             Then put the new files in place while it runs, and run ordain config rotate",
+            "restore the node's old certificate and key and restart it, since no other node can order a \
+             config update. Then install the new files while it is running, and run ordain config rotate",
         );
     }
     format!(
-        "give the node its old certificate and key back, or, if the channel has a leader, tell it: ordain config rotate, or for \
-         this channel alone ordain config rotate-consenter-cert {address} --tls-cert FILE"
+        "restore the node's old certificate and key or, if the channel has a leader, update its config with \
+         ordain config rotate, or for this channel alone with ordain config rotate-consenter-cert {address} \
+         --tls-cert FILE"
     )
 }
 
@@ -122,17 +123,17 @@ pub fn key_mismatch_advice(address: &str, members: usize) -> String {
 pub struct Cluster {
     /// Why channels with several consenters cannot run here.
     lack: Option<&'static str>,
-    /// The certificate for outgoing calls; none if there can be none.
+    /// The client certificate for outgoing calls, if configured.
     shown: Option<Arc<OwnPair>>,
-    /// The certificate that others see when they call this node, and the port; none without TLS.
+    /// The server certificate and port for incoming cluster calls; `None` without TLS.
     served: Option<(Arc<OwnPair>, u16)>,
     /// The public key of `served`.
     own_key: Mutex<Option<TlsKey>>,
     root_cas: Vec<PathBuf>,
     time_shift: Duration,
-    /// The authorities that peers are verified against. Locked while `tls` changes.
+    /// The CAs used to verify peers. Locked while `tls` changes.
     roots: Mutex<Roots>,
-    /// None before the authorities of the channels were set.
+    /// `None` until the channel CAs have been set.
     tls: watch::Sender<Option<Arc<ClientTls>>>,
     send_buffer_messages: usize,
     parts: LinkContext,
@@ -143,9 +144,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Reads the files of authorities. Works without TLS too, but then no peer can be reached.
+    /// Loads the CA files. Also succeeds without TLS, but no peer is reachable then.
     ///
-    /// Connects only after the authorities of the channels were [set](Self::set_channel_roots).
+    /// Connects only after the channel CAs have been [set](Self::set_channel_roots).
     pub fn new(general: &General, own: &OwnPairs, metrics: Arc<Metrics>) -> Result<Arc<Self>, TlsError> {
         let settings = &general.cluster;
         let roots = Roots::of_files(&settings.root_cas)?;
@@ -182,7 +183,7 @@ impl Cluster {
         }))
     }
 
-    /// What this node lacks to take part in channels with several consenters, for operators.
+    /// Describes the missing setting that prevents this node from serving multi-consenter channels, if any.
     pub fn lacks(&self) -> Option<&'static str> {
         self.lack
     }
@@ -194,8 +195,8 @@ impl Cluster {
         key.is_some() && key == *self.own_key.lock()
     }
 
-    /// The index of this node in `members`. If there is none because of [another key](Self::key_mismatch_hint), logs a
-    /// warning.
+    /// Returns the index of this node in `members`. Logs a warning if it is missing because of a [key
+    /// mismatch](Self::key_mismatch_hint).
     pub fn place_among(&self, members: &[Member]) -> Option<usize> {
         let limited = |text: &String| {
             let messages = self.messages();
@@ -214,9 +215,8 @@ impl Cluster {
         members.iter().position(is_self)
     }
 
-    /// If none of `members` has this node's key, but one looks like this node: which one, and behind [`NEXT`] what to
-    /// do. The node was started with new files before the channel's config was updated, or has yet to be started with
-    /// them.
+    /// If no member has this node's key but one has its address, describes that member, followed by [`NEXT`] and
+    /// advice. This happens when the node's key files and the channel config were not updated together.
     pub fn key_mismatch_hint(&self, members: &[Member]) -> Option<String> {
         if self.place(members).is_some() {
             return None;
@@ -225,8 +225,8 @@ impl Cluster {
         let certificate = self.served.as_ref()?.0.certificate();
         let address = member.address();
         Some(format!(
-            "the channel's config has another TLS certificate for {address}, which looks like this node, so it only \
-             follows: expected {}, this node has {}{NEXT}{}",
+            "the channel's config has a different TLS certificate for {address}, which appears to be this \
+             node, so the node runs only as a follower: expected {}, this node has {}{NEXT}{}",
             describe_pem(&member.server_tls_cert),
             describe(&certificate),
             key_mismatch_advice(&address, members.len())
@@ -247,7 +247,8 @@ impl Cluster {
         self.transport_speaking(Protocol::Cluster, channel)
     }
 
-    /// The same for a BFT channel, of which this node is consenter `own`. Peers know it by signatures of `identity`.
+    /// Creates the transport of a BFT channel in which this node is consenter `own`. Peers authenticate it by
+    /// signatures of `identity`.
     pub fn node_transport(
         self: &Arc<Self>,
         channel: &ChannelId,
@@ -271,8 +272,8 @@ impl Cluster {
         ))
     }
 
-    /// Sets the authorities that other orderers are verified against beside `General.Cluster.RootCAs`: the TLS roots of
-    /// the channels' organisations. Replaces those set before. Reads no file.
+    /// Replaces the TLS root CAs of the channels' organisations, which verify other orderers in addition to
+    /// `General.Cluster.RootCAs`. Reads no files.
     pub fn set_channel_roots(&self, roots: Vec<CertificateDer<'static>>) {
         let mut held = self.roots.lock();
         held.of_channels = roots;
@@ -293,7 +294,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Called once the node's pairs have other keys: it is recognised by those, and connections are replaced.
+    /// Called after the node's keys have changed. Updates the key that identifies this node and replaces its
+    /// connections.
     pub fn use_new_keys(&self) {
         *self.own_key.lock() = self.served.as_ref().and_then(|(pair, _)| key_of(pair).ok());
         self.use_own_certificate(&self.roots.lock());
@@ -327,7 +329,7 @@ impl Cluster {
         &self.parts.metrics
     }
 
-    /// Limits of the messages about other orderers.
+    /// Rate limiter for log messages about other orderers.
     fn messages(&self) -> &LogLimiter<String> {
         &self.parts.messages
     }

@@ -1,6 +1,6 @@
-//! The message that opens each stream of `ClusterNodeService/Step` and proves who calls (`docs/spec/wire.md` §9).
+//! The authentication message that opens each `ClusterNodeService/Step` stream (`docs/spec/wire.md` §9).
 //!
-//! The caller signs keying material of the TLS session too, so the message is worth nothing on another connection.
+//! The caller also signs keying material of the TLS session, so the message cannot be replayed on another connection.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -21,7 +21,7 @@ use crate::codec;
 /// Label of the keying material.
 const LABEL: &[u8] = b"orderer v3 authentication label";
 
-/// As whom this node speaks on a BFT channel.
+/// This node's identity on a BFT channel.
 #[derive(Clone, Debug)]
 pub(super) struct NodeIdentity {
     pub(super) id: ConsenterId,
@@ -53,7 +53,7 @@ impl NodeIdentity {
     }
 }
 
-/// The channel that `first`, the first message of a stream, is for, and who has sent it.
+/// Verifies `first`, the first message of a stream, and returns its channel and sender.
 pub(super) fn authenticate(
     first: Bytes,
     session: Option<&TlsSession>,
@@ -75,7 +75,7 @@ pub(super) fn authenticate(
     Ok((request.channel, CallerKey::Enrolment(from, key)))
 }
 
-/// What the keying material is made for, beside the session.
+/// Returns the context for exporting TLS keying material.
 fn exporter_context(request: &NodeAuthRequest) -> [u8; 32] {
     let mut hash = Sha256::default();
     hash.update(request.version.to_string());
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_bound_and_signed_as_by_the_reference() {
+    fn binding_and_signature_match_fabric_vectors() {
         let cases = include_str!("../../../tests/vectors/bft/auth.json");
         let cases: Vec<Case> = serde_json::from_str(cases).unwrap();
         assert!(!cases.is_empty());

@@ -14,13 +14,13 @@ use super::node_auth::NodeIdentity;
 use super::tls_key::{TlsKey, TlsKeyError};
 use super::{NODE_STEP, STEP};
 
-/// What the consenters of a channel speak with each other.
+/// The protocol used between the consenters of a channel.
 #[derive(Clone, Debug)]
 pub(super) enum Protocol {
-    /// `orderer.Cluster/Step`, on raft channels: nodes know each other by the keys of their TLS certificates.
+    /// `orderer.Cluster/Step`, on Raft channels: nodes identify each other by the keys of their TLS certificates.
     Cluster,
-    /// `orderer.ClusterNodeService/Step`, on BFT channels: callers are known by signatures of their enrolment keys, and
-    /// listeners by the TLS authorities of their organisations.
+    /// `orderer.ClusterNodeService/Step`, on BFT channels: callers are authenticated by signatures of their enrolment
+    /// keys, and servers by their organisations' TLS CAs.
     Node(NodeIdentity),
 }
 
@@ -31,7 +31,7 @@ pub(super) enum UnusablePeer {
     ClientCertificate(TlsKeyError),
     #[error("server TLS certificate in the channel config: {0}")]
     ServerCertificate(TlsKeyError),
-    #[error("it has no identity in the channel config")]
+    #[error("the consenter has no identity in the channel config")]
     NoIdentity,
     #[error("enrolment certificate in the channel config: {0}")]
     Enrolment(CertificateError),
@@ -45,7 +45,7 @@ impl Protocol {
         }
     }
 
-    /// The id of this node, where callers name it.
+    /// This node's ID, if the protocol addresses calls by ID.
     pub(super) fn own_id(&self) -> Option<ConsenterId> {
         match self {
             Self::Cluster => None,
@@ -53,7 +53,7 @@ impl Protocol {
         }
     }
 
-    /// What each stream to `peer` begins with; none if the connection of `session` is closed.
+    /// Returns the first bytes of each stream to `to`, or `None` if the connection of `session` is closed.
     pub(super) fn opening(
         &self,
         to: ConsenterId,

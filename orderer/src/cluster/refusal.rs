@@ -1,4 +1,4 @@
-//! Why this node ends a stream of another orderer.
+//! Reasons for closing an incoming stream from another orderer.
 
 use consensus::ReceiveError;
 use tonic::{Code, Status};
@@ -13,9 +13,9 @@ pub(super) struct Refusal {
     pub(super) status: Status,
     /// For the log only.
     pub(super) detail: String,
-    /// Empty if the message does not tell.
+    /// Empty if the message does not identify a channel.
     pub(super) channel: String,
-    /// Envelopes that other software had accepted, and that are lost.
+    /// Number of lost envelopes that another implementation had accepted.
     pub(super) lost: usize,
 }
 
@@ -35,7 +35,7 @@ impl Refusal {
         Self::new(RefusalReason::NoCertificate, status)
     }
 
-    /// The first message of the stream does not prove who calls.
+    /// The first message of the stream fails authentication.
     pub(super) fn access_denied(why: &str) -> Self {
         Self {
             detail: format!(": {why:.300}"),
@@ -46,7 +46,7 @@ impl Refusal {
         }
     }
 
-    /// The caller's certificate belongs to no consenter of `channel`; `known` are those.
+    /// The caller's certificate matches no consenter of `channel`; `known` lists the consenters.
     pub(super) fn not_a_consenter(certificate: &[u8], channel: &str, known: &str) -> Self {
         let text = "certificate extracted from TLS connection isn't authorized";
         Self {
@@ -60,7 +60,7 @@ impl Refusal {
     pub(super) fn stale(from: u64, channel: &str) -> Self {
         let text = format!("stream {from} is stale");
         Self {
-            detail: format!(": the channel config has no consenter {from} with this enrolment key any more"),
+            detail: format!(": the channel config no longer has consenter {from} with this enrolment key"),
             channel: shortened(channel),
             ..Self::new(RefusalReason::NotAuthorized, Status::permission_denied(text))
         }
@@ -96,7 +96,7 @@ impl Refusal {
         Self::new(reason, Status::invalid_argument(error.to_string()))
     }
 
-    /// The chain has not taken a message of consenter `from`.
+    /// The chain rejected a message from consenter `from`.
     pub(super) fn not_taken(error: &ReceiveError, from: u64, channel: String) -> Self {
         let text = error.to_string();
         let (reason, status) = match error {
@@ -108,21 +108,21 @@ impl Refusal {
             ReceiveError::NoLeader { .. } => (RefusalReason::NoLeader, Status::unavailable(text)),
         };
         Self {
-            detail: format!("; it came from consenter {from}"),
+            detail: format!("; sent by consenter {from}"),
             channel,
             ..Self::new(reason, status)
         }
     }
 }
 
-/// A caller may name channels of any length.
+/// Truncates a channel name, whose length the caller controls.
 fn shortened(text: &str) -> String {
     text.chars().take(300).collect()
 }
 
 fn caller(certificate: &[u8]) -> String {
     if certificate.is_empty() {
-        return "; the caller has shown no certificate".to_owned();
+        return "; the caller presented no certificate".to_owned();
     }
     format!("; the caller is {}", describe(certificate))
 }

@@ -1,4 +1,4 @@
-//! Carries the messages of one lane over one connection, on one `Step` stream after another.
+//! Sends the messages of one lane over one connection, reopening the `Step` stream as needed.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -20,23 +20,23 @@ use super::lane::Lane;
 use super::link::Shared;
 use super::message::Outgoing;
 
-/// Bytes that are given to HTTP/2 at once, so that the progress of a long message is noticed.
+/// Size of each write to HTTP/2, small enough to observe progress on a long message.
 const SLICE_BYTES: usize = 128 << 10;
 
-/// The connection accepts no more streams: it is broken, or used up.
+/// The connection accepts no more streams: it is broken or exhausted.
 pub(super) struct NoStreams;
 
-/// A peer that has called within this time may soon accept what it refused.
+/// A peer that has called within this time may soon accept a stream that it rejected.
 const RECENT: Duration = Duration::from_secs(2);
 
-/// A stream that lasts for this time was not refused.
+/// A stream that stays open this long counts as accepted.
 const STABLE_STREAM_AGE: Duration = Duration::from_secs(1);
 
 enum CloseReason {
     Closed,
     Connection,
     ByPeer(Status),
-    /// The peer reads nothing from it.
+    /// The peer has stopped reading.
     Stalled,
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn serve(
             }
             CloseReason::Stalled => {
                 link.counters.count_stalled();
-                format!("nothing was taken from it for {:?}", link.settings.rpc_timeout)
+                format!("the peer read nothing for {:?}", link.settings.rpc_timeout)
             }
         };
         lane.ended(true);
@@ -76,8 +76,8 @@ pub(super) async fn serve(
     }
 }
 
-/// Waits before the next stream, `lived` after the start of the last one. The pause is short if the peer has called: it
-/// may have joined the channel just now, or be about to.
+/// Waits before reopening a stream that lasted `lived`. The delay is short if the peer has called recently, since it
+/// may be joining the channel.
 async fn pause(pauses: &mut StreamPauses, lived: Duration, mut heard: watch::Receiver<Option<Instant>>) {
     let is_recent = |heard: &Option<Instant>| heard.is_some_and(|heard| heard.elapsed() < RECENT);
     let shortest = StreamPauses::SHORTEST;
@@ -89,7 +89,7 @@ async fn pause(pauses: &mut StreamPauses, lived: Duration, mut heard: watch::Rec
     }
 }
 
-/// Logs a refusal. A peer that does not know the channel yet, or this node no longer, recovers by itself.
+/// Logs a rejection. No action is needed if the peer does not know the channel yet, or no longer knows this node.
 fn tell(lane: &Lane, link: &Shared, reason: &str) {
     let text = format!(
         "Stream to consenter {} at {} ended: {reason} channel={}",
@@ -139,15 +139,15 @@ async fn carry(
     }
 }
 
-/// Never ready; notes when the stream has lasted.
+/// Clears the rejected flag once the stream is stable. Never completes.
 async fn last(lane: &Lane, link: &Shared) -> CloseReason {
     tokio::time::sleep(STABLE_STREAM_AGE).await;
     link.set_refused(lane.channel(), false);
     std::future::pending().await
 }
 
-/// How long the peer may read nothing. A leader that cannot order reads no envelopes, and ending the stream would lose
-/// those in flight; raft and the connection notice if it is dead.
+/// Returns the stall timeout. Submit streams have none: a leader that cannot order stops reading envelopes, and closing
+/// the stream would lose those in flight. Raft and the connection detect a dead leader.
 fn stall_max(lane: &Lane, link: &Shared) -> Duration {
     match lane.kind() {
         MessageKind::Submit => Duration::MAX,
@@ -173,7 +173,7 @@ fn request(authority: &Uri, path: &'static str) -> Request<()> {
     request
 }
 
-/// Ready when the peer ends the stream; it sends nothing else on it.
+/// Completes when the peer closes the stream. The peer sends nothing else on it.
 async fn answer(response: ResponseFuture) -> CloseReason {
     match read_answer(response).await {
         Ok(status) => CloseReason::ByPeer(status),
@@ -203,7 +203,7 @@ fn status_in(headers: &HeaderMap) -> Option<Status> {
     Status::from_header_map(headers)
 }
 
-/// Sends the messages of the lane behind `opening`.
+/// Sends `opening`, followed by the lane's messages.
 async fn write(lane: &Lane, opening: Bytes, body: &mut SendStream<Bytes>, time_max: Duration) -> CloseReason {
     if let Err(ended) = send(body, opening, time_max).await {
         return ended;
@@ -223,7 +223,7 @@ async fn write(lane: &Lane, opening: Bytes, body: &mut SendStream<Bytes>, time_m
     }
 }
 
-/// Gives `piece` to HTTP/2 as the peer reads it. `time_max` bounds each step, not the whole.
+/// Writes `piece` as flow control permits. `time_max` applies to each write, not to the total.
 async fn send(body: &mut SendStream<Bytes>, mut piece: Bytes, time_max: Duration) -> Result<(), CloseReason> {
     while !piece.is_empty() {
         body.reserve_capacity(piece.len().min(SLICE_BYTES));
@@ -231,7 +231,7 @@ async fn send(body: &mut SendStream<Bytes>, mut piece: Bytes, time_max: Duration
             let room = poll_fn(|context| body.poll_capacity(context));
             match tokio::time::timeout(time_max, room).await {
                 Ok(Some(Ok(_))) => continue,
-                // The response, which is awaited at the same time, says why.
+                // The concurrently awaited response reports the cause.
                 Ok(Some(Err(_)) | None) => std::future::pending().await,
                 Err(_) => return Err(CloseReason::Stalled),
             }
@@ -251,9 +251,9 @@ mod tests {
     use super::*;
     use crate::cluster::STEP;
 
-    /// Else other nodes would take this one for other software, and hand it nothing again.
+    /// Otherwise peers would treat this node as another implementation and never resend envelopes to it.
     #[test]
-    fn a_call_names_no_software() {
+    fn request_has_no_user_agent() {
         let request = request(&Uri::from_static("https://o1:7050/"), STEP);
         assert!(!request.headers().contains_key(USER_AGENT));
     }

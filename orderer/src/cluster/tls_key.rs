@@ -8,8 +8,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::{self, PemObject as _};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-/// The public key of a TLS certificate, with its algorithm. A renewed certificate with the same key is the same orderer
-/// (`docs/spec/behaviour.md` §6.1).
+/// The public key of a TLS certificate, with its algorithm. A renewed certificate with the same key identifies the same
+/// orderer (`docs/spec/behaviour.md` §6.1).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TlsKey(Arc<[u8]>);
 
@@ -18,7 +18,7 @@ pub enum TlsKeyError {
     /// The text has no PEM certificate.
     #[error("not a PEM certificate: {0}")]
     Pem(#[from] pem::Error),
-    /// The bytes are no certificate.
+    /// The bytes are not a certificate.
     #[error("not an X.509 certificate: {0}")]
     Certificate(#[from] x509_parser::nom::Err<x509_parser::error::X509Error>),
 }
@@ -64,7 +64,7 @@ pub(super) fn describe(certificate: &[u8]) -> String {
     }
 }
 
-/// The same for a PEM text.
+/// Like [`describe`], for a PEM certificate.
 pub(super) fn describe_pem(text: &[u8]) -> String {
     match der_of_pem(text) {
         Ok(certificate) => describe(&certificate),

@@ -21,8 +21,8 @@ use super::{Cluster, LOGGER};
 /// The order of the lanes in a [`Route`].
 const KINDS: [MessageKind; 3] = [MessageKind::Heartbeat, MessageKind::Append, MessageKind::Submit];
 
-/// A removed peer still gets its queued entries, since the last of them tells it of the removal. The last one has this
-/// time to be sent; after a few such pauses the route ends in any case.
+/// A removed peer still receives its queued entries, since the last one informs it of the removal. This is the time
+/// allowed for the last entry; the route is closed after a few such intervals in any case.
 const LINGER_PAUSE: Duration = Duration::from_secs(1);
 const PARTING_PAUSES_MAX: u32 = 10;
 
@@ -60,7 +60,7 @@ impl ChannelTransport {
         }
     }
 
-    /// The route to `peer`: `old` if that still leads there.
+    /// Returns the route to `peer`, reusing `old` if the target is unchanged.
     fn route(&self, peer: &Peer, old: Option<Route>) -> Result<Route, UnusablePeer> {
         let target = Target {
             host: peer.host.clone(),
@@ -80,7 +80,7 @@ impl ChannelTransport {
         heartbeats.close();
         submits.close();
         let mut parting = self.parting.lock();
-        while parting.try_join_next().is_some() {} // those that have ended
+        while parting.try_join_next().is_some() {} // reap finished tasks
         parting.spawn(async move {
             for _ in 0..PARTING_PAUSES_MAX {
                 let is_empty = route.lanes[1].is_empty();
@@ -106,12 +106,12 @@ impl ChannelTransport {
             )
         };
         let lanes = [lane(0), lane(1), lane(2)];
-        // The first call of a node that starts also tells the peer to try again.
+        // A starting node's first call also prompts the peer to reconnect.
         lanes[0].ask();
         Route { target, lanes, links }
     }
 
-    /// The route to `peer` from now on, and how its calls are recognised.
+    /// Installs the route to `peer` and returns the key that identifies its calls.
     fn connect(
         &self,
         peer: &Peer,
@@ -140,7 +140,7 @@ impl Transport for ChannelTransport {
         for peer in &peers {
             tracing::debug!(
                 target: LOGGER,
-                "Consenter {} is at {}:{}, calls as {} and answers as {} channel={}",
+                "Consenter {} is at {}:{} with client certificate {} and server certificate {} channel={}",
                 peer.id,
                 peer.host,
                 peer.port,
@@ -152,7 +152,7 @@ impl Transport for ChannelTransport {
                 Ok((key, caller)) => drop(callers.insert(key, caller)),
                 Err(error) => tracing::warn!(
                     target: LOGGER,
-                    "Consenter {} is left out: {error} channel={}",
+                    "Ignoring consenter {}: {error} channel={}",
                     peer.id,
                     self.channel
                 ),

@@ -1,11 +1,11 @@
 //! Limits the memory for large messages of the process.
 //!
-//! A message is *large* above [`LARGE_BYTES_MIN`]. It takes memory for its whole length before more than its first
-//! frame is held, and releases it when the last reference to its bytes is dropped: after it was refused, or is in a
-//! block. While a sender waits it holds none, so half-received messages cannot wait for each other. HTTP/2 flow control
-//! holds waiting senders back, and they are served in order.
+//! A message is *large* above [`LARGE_BYTES_MIN`]. Memory for its full length is reserved before more than its first
+//! frame is buffered, and released when the last reference to its bytes is dropped, after it is rejected or written to
+//! a block. A waiting sender holds no memory, so partially received messages cannot deadlock. Waiting senders are
+//! paused by HTTP/2 flow control and served in order.
 //!
-//! While others wait, a message that comes too slowly is given up ([`TransferRate`]).
+//! While other messages are waiting, a message that arrives too slowly is aborted ([`TransferRate`]).
 //!
 //! Small messages are bounded for each stream instead. Decision and figures:
 //! `docs/adr/015-a-budget-for-large-messages.md`.
@@ -22,13 +22,13 @@ use tonic::Status;
 /// Longest message, in bytes, that needs no budget.
 pub const LARGE_BYTES_MIN: usize = 256 << 10;
 
-/// Budget of a process: two of the largest messages of the default settings, and some more.
+/// Budget of a process: slightly more than two maximum-size messages at the default settings.
 const BUDGET_BYTES: u32 = 256 << 20;
 
-/// How often the pace of a large message is checked.
+/// How often the transfer rate of a large message is checked.
 const PACE_WINDOW: Duration = Duration::from_secs(5);
 
-/// Bytes that must come within a window while others wait.
+/// Minimum number of bytes per window while other messages are waiting.
 const PACE_BYTES_MIN: usize = 1 << 20;
 
 /// The budget, shared by all streams. Clones share it.
@@ -42,7 +42,9 @@ pub struct ReceiveBudget {
 
 /// Memory for one message, released when dropped.
 #[derive(Debug)]
-pub struct MemoryPermit(#[expect(dead_code, reason = "it is held, not looked at")] OwnedSemaphorePermit);
+pub struct MemoryPermit(
+    #[expect(dead_code, reason = "held only to be released on drop")] OwnedSemaphorePermit,
+);
 
 impl Default for ReceiveBudget {
     fn default() -> Self {
@@ -81,7 +83,7 @@ impl ReceiveBudget {
         let _waiting = WaitGuard::of(&self.waiting);
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
         let permit = Arc::clone(&self.room).acquire_many_owned(bytes).await;
-        // It is never closed.
+        // The semaphore is never closed.
         permit
             .map(MemoryPermit)
             .map_err(|_| Status::unavailable("the node is stopping"))
@@ -126,7 +128,7 @@ impl AsRef<[u8]> for OwnedMessage {
     }
 }
 
-/// The message `bytes`, which releases its memory with the last reference.
+/// Wraps `bytes` so that the permit is released with the last reference.
 pub fn hold(bytes: Vec<u8>, permit: MemoryPermit) -> Bytes {
     Bytes::from_owner(OwnedMessage {
         bytes,
@@ -134,7 +136,7 @@ pub fn hold(bytes: Vec<u8>, permit: MemoryPermit) -> Bytes {
     })
 }
 
-/// The pace of a large message, window by window.
+/// Tracks the transfer rate of a large message in fixed windows.
 #[derive(Debug)]
 pub struct TransferRate {
     window: Duration,
@@ -149,7 +151,8 @@ impl TransferRate {
         tokio::time::sleep_until(self.window_ends).await;
     }
 
-    /// Begins the next window, with `received` of `bytes` bytes received. The error gives the message up.
+    /// Starts the next window, with `received` of `bytes` bytes received. Returns an error if the message must be
+    /// aborted.
     pub fn next_window(&mut self, received: usize, bytes: usize, wanted: bool) -> Result<(), Status> {
         let came = received.saturating_sub(self.before);
         if wanted && came < PACE_BYTES_MIN {
@@ -172,7 +175,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn room_comes_back_with_the_last_reference_to_the_bytes() {
+    async fn memory_is_released_with_the_last_reference() {
         let budget = ReceiveBudget::of_bytes(10);
         let permit = budget.take(8).await.unwrap();
         let message = hold(vec![7; 8], permit);
@@ -184,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_longer_than_all_room_takes_all_of_it() {
+    async fn message_above_the_budget_takes_the_whole_budget() {
         let budget = ReceiveBudget::of_bytes(10);
         let all = budget.take(11).await.unwrap();
         assert!(budget.take(1).now_or_never().is_none());
@@ -193,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_first_is_served_first() {
+    async fn waiters_are_served_in_fifo_order() {
         let budget = ReceiveBudget::of_bytes(10);
         let small = budget.take(4).await.unwrap();
         let mut large = Box::pin(budget.take(8));
@@ -205,7 +208,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_message_is_given_up_only_while_others_wait() {
+    async fn slow_message_is_aborted_only_while_others_wait() {
         let mut pace = ReceiveBudget::default().pace();
         pace.next_window(1, 100, false).unwrap();
         pace.next_window(1 + PACE_BYTES_MIN, 100, true).unwrap();

@@ -10,7 +10,7 @@ use super::budget::LARGE_BYTES_MIN;
 /// Bytes before each message: a flag, and the length as u32, big-endian.
 pub const PREFIX_BYTES: usize = 5;
 
-/// Why the bytes of a request body are no messages that this node accepts.
+/// Reason that a request body cannot be split into acceptable messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// Longer than the listener allows (`General.MaxRecvMsgSize`).
@@ -21,7 +21,7 @@ pub enum FrameError {
         bytes_max: usize,
     },
     /// The compression flag is set, although no compression was agreed on.
-    #[error("message is compressed, but no compression was agreed")]
+    #[error("message is compressed, but compression was not negotiated")]
     Compressed,
     /// The body ended within a message.
     #[error("request ended in the middle of a message")]
@@ -39,7 +39,7 @@ impl From<FrameError> for Status {
     }
 }
 
-/// The next message, as far as it is here.
+/// The result of pulling the next message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deframed {
     Message(Bytes),

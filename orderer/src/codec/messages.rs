@@ -17,14 +17,14 @@ pub struct MessageStream<B> {
     body: B,
     deframer: Deframer,
     budget: ReceiveBudget,
-    /// Whether a large message keeps its memory after it was received.
+    /// Whether a large message keeps its memory reservation after it has been received.
     keeps_memory: bool,
     ended: bool,
     received: Counter,
 }
 
 enum BatchEnd {
-    /// It is full, or nothing more is here.
+    /// The batch is full, or no more messages are ready.
     Batch,
     /// A large message of this length comes next.
     Large(usize),
@@ -73,20 +73,20 @@ where
         self
     }
 
-    /// Releases the memory of large messages once they are received, not with their last reference: for receivers that
-    /// have bounds of their own, and must not wait for others.
+    /// Releases the memory of large messages on receipt instead of with their last reference. For receivers that have
+    /// their own limits and must not wait for others.
     #[must_use]
     pub fn with_memory_while_receiving(mut self) -> Self {
         self.keeps_memory = false;
         self
     }
 
-    /// Reads messages of at most `bytes_max` bytes from the next one on.
+    /// Sets the size limit for subsequent messages.
     pub fn set_bytes_max(&mut self, bytes_max: usize) {
         self.deframer.set_bytes_max(bytes_max);
     }
 
-    /// Takes the memory for large messages from `budget` from the next one on.
+    /// Sets the budget for subsequent large messages.
     pub fn set_budget(&mut self, budget: ReceiveBudget) {
         self.budget = budget;
     }
@@ -98,7 +98,7 @@ where
         Ok(batch.pop())
     }
 
-    /// The next message if it is here already, and not large. Never waits.
+    /// Returns the next message if it is fully buffered and not large. Never waits.
     pub fn next_ready(&mut self) -> Result<Option<Bytes>, Status> {
         let mut context = Context::from_waker(Waker::noop());
         loop {
@@ -116,8 +116,8 @@ where
         }
     }
 
-    /// Waits for more bytes, even of an incomplete message; false at the client's half-close. Takes nothing, so nothing
-    /// is lost when the future is dropped.
+    /// Waits for more bytes, even of an incomplete message. Returns false when the client half-closes. Consumes
+    /// nothing, so it is cancel-safe.
     pub async fn has_more(&mut self) -> Result<bool, Status> {
         std::future::poll_fn(|cx| self.poll_more(cx)).await
     }
@@ -132,11 +132,12 @@ where
         Poll::Ready(Ok(true))
     }
 
-    /// Waits for one message, then adds to `batch` all that are here already, until it holds `count_max`
-    /// messages or `bytes_max` bytes (the last one may reach past that). A large message is a batch of its own.
-    /// Nothing is added at the client's half-close.
+    /// Waits for one message, then adds all ready messages to `batch` until it holds `count_max` messages or
+    /// `bytes_max` bytes (the last message may exceed the limit). A large message forms its own batch. Adds nothing
+    /// when the client half-closes.
     ///
-    /// Dropping the future ends the stream: what it had of a large message is lost.
+    /// Not cancel-safe: dropping the future loses a partially received large message, so the stream cannot be used
+    /// afterwards.
     ///
     /// # Errors
     /// The stream is broken. Messages before the fault were returned by earlier calls or are in `batch`.
@@ -167,7 +168,7 @@ where
         };
         let cut = std::future::poll_fn(|cx| self.poll_batch(cx, &mut small)).await?;
         match cut {
-            // Its memory is taken only now, when the handler has nothing left that could keep it from taking the whole.
+            // Reserve memory only now, when the handler holds nothing that could block the full reservation.
             BatchEnd::Large(bytes) if batch.is_empty() => batch.push(self.receive_large(bytes).await?),
             BatchEnd::Large(_) | BatchEnd::Batch => {}
         }
@@ -212,7 +213,7 @@ where
         }
     }
 
-    /// Takes memory for the large message that comes next, then reads it.
+    /// Reserves memory for the next large message, then reads it.
     async fn receive_large(&mut self, bytes: usize) -> Result<Bytes, Status> {
         let share = self.budget.take(bytes).await?;
         let mut message = Vec::new();
@@ -241,7 +242,7 @@ where
 }
 
 fn broken(error: &impl std::fmt::Display) -> Status {
-    Status::cancelled(format!("request stream broke: {error}"))
+    Status::cancelled(format!("cannot read the request stream: {error}"))
 }
 
 #[cfg(test)]
@@ -266,7 +267,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_is_what_is_ready_up_to_its_limits() {
+    async fn batch_contains_ready_messages_up_to_its_limits() {
         let chunks = vec![
             [framed(b"a"), framed(b"b"), framed(b"c")].concat().into(),
             framed(b"d"),
@@ -282,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_there_is_taken_without_waiting_and_large_messages_are_left() {
+    async fn next_ready_never_waits_and_skips_large_messages() {
         let there = [framed(b"a"), framed(b"b").slice(..5)].map(Ok::<_, Infallible>);
         let body = StreamBody::new(
             stream::iter(there)
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_message_comes_whole_and_alone() {
+    async fn large_message_forms_its_own_batch() {
         let large = vec![5; LARGE_BYTES_MIN + 1];
         let all = Bytes::from([&framed(b"a"), &framed(&large), &framed(b"b")[..]].concat());
         for step in [1000, LARGE_BYTES_MIN, all.len()] {
@@ -327,7 +328,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn room_comes_back_once_a_message_is_received_where_that_is_asked_for() {
+    async fn memory_is_released_on_receipt_if_requested() {
         let bytes = LARGE_BYTES_MIN + 1;
         let budget = ReceiveBudget::of_bytes(u32::try_from(bytes).unwrap());
         let body = body_of(vec![framed(&vec![6; bytes])]);
@@ -338,7 +339,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_message_that_stalls_loses_its_room_to_one_that_waits() {
+    async fn stalled_large_message_yields_memory_to_a_waiter() {
         let bytes = LARGE_BYTES_MIN + 1;
         let room = u32::try_from(bytes).unwrap();
         let budget = ReceiveBudget::of_bytes(room).with_pace_window(Duration::from_millis(50));

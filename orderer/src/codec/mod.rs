@@ -4,9 +4,9 @@
 //! DATA frames -> Deframer -> MessageStream::next_batch -> handler -> ReplySink -> ReplyBody -> DATA frames, trailers
 //! ```
 //!
-//! Handlers get the bytes as they were received, since those are what is hashed and signed: a message within one DATA frame
-//! is a slice of it. The size limit is checked from the five-byte prefix, before anything is buffered, and a large message
-//! needs memory from the budget first.
+//! Handlers get the bytes exactly as received, since hashes and signatures cover them; a message within one DATA frame
+//! is a slice of that frame. The size limit is checked against the five-byte prefix before anything is buffered, and a
+//! large message must first reserve memory from the budget.
 //!
 //! | module | holds |
 //! |---|---|
@@ -14,7 +14,7 @@
 //! | `deframe` | [`Deframer`]: splits chunks of bytes into messages, no IO |
 //! | [`budget`] | [`ReceiveBudget`]: limits the memory for large messages |
 //!
-//! Compression is never offered, so a compressed message is an error of the client.
+//! Compression is never offered, so a compressed message is a client error.
 
 pub mod budget;
 mod deframe;
@@ -51,7 +51,7 @@ pub struct ReplySink {
 
 /// The client has disconnected, or the stream has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("client has gone")]
+#[error("the client has disconnected")]
 pub struct ClientGone;
 
 impl ReplySink {
@@ -100,7 +100,7 @@ pub fn framed(message: &[u8]) -> Bytes {
     out.freeze()
 }
 
-/// Writes the prefix of a message of `bytes` bytes; the protocol has no longer ones than 4 GiB.
+/// Writes the prefix for a message of `bytes` bytes. The protocol limits messages to 4 GiB.
 pub fn put_prefix(out: &mut BytesMut, bytes: usize) {
     out.put_u8(0);
     out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -109,15 +109,15 @@ pub fn put_prefix(out: &mut BytesMut, bytes: usize) {
 /// The body of a response: replies, then the trailers with the status.
 pub struct ReplyBody {
     replies: mpsc::Receiver<Reply>,
-    /// Makes the replies, if no task does.
+    /// Produces the replies when there is no separate task.
     handler: Option<BoxFuture<'static, ()>>,
     ended: bool,
     call: Call,
 }
 
 impl ReplyBody {
-    /// Lets `handler` make the replies whenever the body is polled, without a task. It is dropped with the body, and so
-    /// with the client.
+    /// Polls `handler` along with the body instead of spawning a task. The handler is dropped with the body when the
+    /// client disconnects.
     #[must_use]
     pub fn made_by(mut self, handler: impl Future<Output = ()> + Send + 'static) -> Self {
         self.handler = Some(Box::pin(handler));
@@ -154,8 +154,8 @@ impl Body for ReplyBody {
         Poll::Ready(Some(Ok(Frame::trailers(trailers(&status)))))
     }
 
-    /// Lets a refusal's headers end the stream. With an empty data frame behind them, strict clients (grpc-js) read
-    /// them as headers of a reply and miss the status.
+    /// Lets the headers of a rejection end the stream. If an empty data frame followed, strict clients (grpc-js) would
+    /// treat them as ordinary response headers and miss the status.
     fn is_end_stream(&self) -> bool {
         self.ended
     }
@@ -212,7 +212,7 @@ pub(crate) async fn collect(response: Response<ReplyBody>) -> (Vec<Bytes>, tonic
     let mut deframer = Deframer::new(usize::MAX);
     while let Some(Ok(frame)) = body.frame().await {
         match frame.into_data() {
-            // A copy, since a connection keeps nothing that it has written.
+            // Copy the data, since a real connection releases its buffers after writing.
             Ok(data) => deframer.push(Bytes::copy_from_slice(&data)),
             Err(frame) => trailing.extend(frame.into_trailers().unwrap_or_default()),
         }
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_handler_without_a_task_works_while_its_replies_are_read() {
+    async fn inline_handler_runs_while_the_body_is_polled() {
         let (sink, response) = reply_channel(1, Call::unseen());
         let handler = async move {
             for reply in [b"x", b"y", b"z"] {

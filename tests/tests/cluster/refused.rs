@@ -124,7 +124,7 @@ impl Field {
 /// Counts rejected streams and messages. The log levels of [`telling`] log every occurrence of both.
 fn refusals(log: &str) -> u64 {
     let is_refusal = |line: &&str| {
-        (line.contains("Stream of ") && line.contains(" ended: "))
+        (line.contains("Stream from ") && line.contains(" ended: "))
             || line.contains("Refused a message of consenter ")
     };
     log.lines().filter(is_refusal).count() as u64

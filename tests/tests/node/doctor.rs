@@ -329,7 +329,7 @@ async fn local_doctor_shows_both_certificates_on_tls_mismatch() {
     for part in [
         "CN=o3second.orderers.example",
         "CN=o3.orderers.example",
-        "next: give the node its old certificate and key back",
+        "next: restore the node's old certificate and key",
     ] {
         assert!(wrong.contains(part), "{part} in\n{wrong}");
     }
@@ -346,10 +346,10 @@ async fn sole_orderer_reports_tls_mismatch_on_every_interface() {
     cluster.members[0].install(&other);
     cluster.members[0].node.start();
     let what = format!(
-        "the channel's config has another TLS certificate for {}, which looks like this node, so it only follows: expected ",
+        "the channel's config has a different TLS certificate for {}, which appears to be this node, so the node runs only as a follower: expected ",
         address(&cluster, 0)
     );
-    let next = "next: give the node its old certificate and key back and restart it";
+    let next = "next: restore the node's old certificate and key and restart it";
     cluster.members[0].node.wait_for(&what, TIMEOUT);
     let began = Instant::now();
     let reason = loop {

@@ -154,7 +154,7 @@ async fn oversized_join_block_is_rejected_and_limit_logged() {
         refused.expect_err("it is larger").to_string(),
         "the node rejected the request (400): cannot read form from request body: http: request body too large"
     );
-    let limit = "it may have 2048 bytes (ChannelParticipation.MaxRequestBodySize)";
+    let limit = "the limit is 2048 bytes (ChannelParticipation.MaxRequestBodySize)";
     network.node.wait_for(limit, TIMEOUT);
 }
 

@@ -1,4 +1,5 @@
-//! A channel's archive as a resource: PUT accepts it as it is now, and GET reports what that would give up.
+//! The archive resource of a channel: PUT accepts the archive in its current state, and GET reports which blocks would
+//! be given up.
 
 use axum::body::Body;
 use axum::http::{Response, StatusCode};

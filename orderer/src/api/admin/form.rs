@@ -13,26 +13,26 @@ use crate::cause::{BoxedError, Cause, cause};
 
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// A body that is too large is read up to this much more, so that its sender gets to read the refusal: above any real
-/// join block.
+/// Number of excess bytes to drain from an oversized body so that the client can read the error response. Larger than
+/// any real join block.
 const DISCARDED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Most parts that are read.
+/// Maximum number of parts to read.
 const PARTS_MAX: usize = 8;
 
-/// Why a body was refused. Each is HTTP 400.
+/// Reason for rejecting a request body. All variants map to HTTP 400.
 #[derive(Debug, thiserror::Error)]
 pub enum FormError {
     /// Not `multipart/form-data`.
     #[error("unsupported Content-Type: [{0}]")]
     ContentType(String),
-    /// Larger than `ChannelParticipation.MaxRequestBodySize`. The text is the reference's, which names no limit.
+    /// Larger than `ChannelParticipation.MaxRequestBodySize`. The message matches Fabric's, which omits the limit.
     #[error("cannot read form from request body: http: request body too large")]
     TooLarge { bytes_max: usize },
-    /// Too slow, or broken.
+    /// The body timed out or is malformed.
     #[error("cannot read form from request body: {0}")]
     Unreadable(#[source] Cause),
-    /// The part is absent, or no file.
+    /// The part is missing or is not a file.
     #[error("form does not contains part key: {0}")]
     NoPart(&'static str),
     /// The form has other parts too.
@@ -47,7 +47,7 @@ pub(super) async fn file_part(
     body_bytes_max: usize,
 ) -> Result<Bytes, FormError> {
     let (head, body) = request.into_parts();
-    // Before any check: a client that is answered while it sends may not read the reason.
+    // Read the body first: a client that is still sending might miss the error response.
     let content = read(body, body_bytes_max).await;
     check_content_type(&head.headers)?;
     let whole = Request::from_parts(head, Body::from(content?));
@@ -71,7 +71,7 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), FormError> {
     }
 }
 
-/// Reads the whole body, within its limits of size and time.
+/// Reads the whole body, enforcing the size limit and the timeout.
 async fn read(body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
     match tokio::time::timeout(BODY_TIME_MAX, collect(body, body_bytes_max)).await {
         Ok(collected) => collected,
@@ -79,7 +79,7 @@ async fn read(body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
     }
 }
 
-/// Keeps what is allowed; of the rest, [`DISCARDED_BYTES_MAX`] are read and dropped.
+/// Buffers up to `body_bytes_max` bytes, then discards up to [`DISCARDED_BYTES_MAX`] more.
 async fn collect(mut body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
     let mut kept = BytesMut::new();
     let mut bytes: usize = 0;

@@ -1,4 +1,4 @@
-//! The route by which `ordain config rotate` learns of a node's new keys, and has it use them.
+//! The route that `ordain config rotate` uses to read a node's new keys and activate them.
 
 use std::sync::Arc;
 
@@ -21,16 +21,16 @@ const BODY_BYTES_MAX: usize = 64 * 1024;
 pub trait NodeKeys: Send + Sync + 'static {
     fn status(&self) -> Result<KeyStatus, KeyError>;
 
-    /// Uses the TLS keys in the files from now on, if they are those of `expected`. On an error the old ones stay in use.
+    /// Switches to the TLS keys on disk if they match `expected`. On error, the old keys stay in use.
     fn switch_tls(&self, expected: &TlsCertificates) -> Result<(), KeyError>;
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// A file cannot be read, or a certificate and its key do not belong together.
-    #[error("the node cannot use its files: {0}")]
+    /// A file cannot be read, or a certificate does not match its key.
+    #[error("the node cannot load its key files: {0}")]
     Files(#[source] Cause),
-    #[error("the node's files have other TLS keys than those in the request")]
+    #[error("the node's TLS key files do not match the keys in the request")]
     OtherKeys,
     #[error("the node is stopping")]
     Stopping,
@@ -57,7 +57,7 @@ async fn serve(State(keys): State<Arc<dyn NodeKeys>>, request: Request) -> Respo
 /// Why the body of a request is invalid.
 #[derive(Debug, thiserror::Error)]
 enum BodyError {
-    #[error("cannot read it (at most {BODY_BYTES_MAX} bytes): {0}")]
+    #[error("read failed (at most {BODY_BYTES_MAX} bytes are allowed): {0}")]
     Read(#[from] axum::Error),
     #[error(transparent)]
     Json(#[from] serde_json::Error),

@@ -8,16 +8,16 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`registrar`] | the seam to the channels |
-//! | [`participation`] | [`Participation`]: the Manager behind that seam |
+//! | [`registrar`] | the interface to the channels |
+//! | [`participation`] | [`Participation`]: implements that interface with the Manager |
 //! | [`routes`] | paths, methods, the order of checks |
 //! | [`keys`] | the node's new keys, and the switch to them |
 //! | [`form`] | the multipart body of a join or an update |
-//! | `prune` | request and answer of a pruning |
+//! | `prune` | prune requests and responses |
 //! | `archive` | the response when an operator accepts an archive |
 //! | [`reply`] | statuses, headers and JSON texts |
 //!
-//! Unlike the reference, a bad block id is answered once, and block id `-1` is refused.
+//! Unlike in Fabric, an invalid block ID gets a single response, and block ID `-1` is rejected.
 //!
 //! Callers are authorised by the listener's TLS.
 

@@ -22,7 +22,7 @@ use crate::multichannel::membership::ConfiguredRole;
 use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest, Pruning};
 use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 
-/// Answers the admin API from the Manager.
+/// Implements the admin API on top of the Manager.
 #[derive(Clone)]
 pub struct Participation(pub Arc<Manager>);
 
@@ -147,7 +147,7 @@ fn following(state: FollowerState, channel: &ChainSupport) -> (Relation, Status)
     }
 }
 
-/// The cluster as this member knows it; none for types without members.
+/// Returns this member's view of the cluster, or `None` for consensus types without members.
 fn consensus(channel: &ChainSupport, role: &ChannelRole) -> Option<ConsensusInfo> {
     let ChannelRole::Chain {
         chain,
@@ -157,7 +157,7 @@ fn consensus(channel: &ChainSupport, role: &ChannelRole) -> Option<ConsensusInfo
         return None;
     };
     let cluster = chain.status().cluster?;
-    // What it knew when it ended is outdated.
+    // The status of a stopped chain is stale.
     (channel.health() == Health::Running).then(|| ConsensusInfo {
         kind: consensus_type.clone(),
         addresses: addresses(channel, &cluster),
@@ -165,14 +165,14 @@ fn consensus(channel: &ChainSupport, role: &ChannelRole) -> Option<ConsensusInfo
     })
 }
 
-/// Addresses of the members by the config in force; empty while the chain has not applied that config.
+/// Returns the member addresses from the current config; empty until the chain has applied that config.
 fn addresses(channel: &ChainSupport, cluster: &ClusterStatus) -> Vec<String> {
     let members = channel.members();
     let members = members.filter(|members| members.len() == cluster.members.len());
     members.iter().flatten().map(Member::address).collect()
 }
 
-/// Why a channel is not simply active, or what is wrong with the blocks of an active one, for operators.
+/// Explains to operators why a channel is not active, or which problem an active channel has.
 fn reason(channel: &ChainSupport, role: &ChannelRole) -> Option<String> {
     match (channel.health(), role) {
         (Health::Quarantined(reason) | Health::HalfRemoved(reason), _) => Some(reason),
@@ -190,7 +190,7 @@ fn reason(channel: &ChainSupport, role: &ChannelRole) -> Option<String> {
     }
 }
 
-/// The first block that cannot be read, and what to do.
+/// Describes the first unreadable block and the suggested fix.
 fn damaged(channel: &ChainSupport) -> Option<String> {
     let damage = channel.view()?.damage();
     let report = damage.report()?;
@@ -198,7 +198,7 @@ fn damaged(channel: &ChainSupport) -> Option<String> {
     Some(report + &advice.unwrap_or_default())
 }
 
-/// Why a follower gets no blocks, with a hint if a wrong key is the cause.
+/// Appends a hint to a follower's error if a key mismatch is the cause.
 fn with_key_hint(trouble: String, channel: &ChainSupport) -> String {
     match channel.key_mismatch_hint() {
         Some(hint) => format!("{trouble}; {hint}"),
@@ -206,7 +206,7 @@ fn with_key_hint(trouble: String, channel: &ChainSupport) -> String {
     }
 }
 
-/// The answer to a join: a follower that has just begun is always onboarding.
+/// Builds the join response. A newly started follower is always reported as onboarding.
 fn joined(joined: &JoinedChannel) -> ChannelInfo {
     let info = info(&joined.channel);
     if !joined.follows_first {
@@ -227,7 +227,7 @@ fn joined(joined: &JoinedChannel) -> ChannelInfo {
 }
 
 fn fetch(channel: &ChainSupport, choice: BlockChoice) -> Result<SealedBlock, FetchError> {
-    // Tools take this as the sign that the node is no longer a member (`docs/spec/dropin.md` §3).
+    // Tools interpret this error to mean that the node is no longer a member (`docs/spec/dropin.md` §3).
     if let ChannelRole::Follower { reason: None, .. } = &*channel.role() {
         return Err(FetchError::Follower);
     }

@@ -1,4 +1,4 @@
-//! The old blocks of a channel as a resource: DELETE prunes them, and GET tells what that would do. Not in the reference.
+//! The old-blocks resource of a channel: DELETE prunes them, and GET is a dry run. Not available in Fabric.
 
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ struct ReportJson<'a> {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("invalid parameter '{0}': olderThanSeconds=NUMBER and lastCopy=true are known")]
+#[error("invalid parameter '{0}': expected olderThanSeconds=NUMBER or lastCopy=true")]
 pub(super) struct InvalidParameter(String);
 
-/// Anything unknown is refused: a mistyped parameter must not prune by the settings.
+/// Rejects unknown parameters, so that a typo cannot trigger pruning with the configured defaults.
 pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneRequest, InvalidParameter> {
     let mut request = PruneRequest {
         is_dry_run: method != Method::DELETE,
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_delete_prunes_and_no_parameter_is_guessed() {
+    fn only_delete_prunes_and_unknown_parameters_are_rejected() {
         let asked = request(&Method::DELETE, Some("olderThanSeconds=60&lastCopy=true")).unwrap();
         let expected = PruneRequest {
             window: Some(Window::Time(Duration::from_mins(1))),

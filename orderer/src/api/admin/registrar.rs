@@ -1,4 +1,4 @@
-//! The seam between the admin API and the channels.
+//! The interface between the admin API and the channels.
 
 use bytes::Bytes;
 use consensus::ClusterStatus;
@@ -16,34 +16,34 @@ pub trait Registrar: Send + Sync + 'static {
     /// Names of all channels, sorted, whatever their state.
     fn channels(&self) -> Vec<ChannelId>;
 
-    /// The channel of this name.
+    /// Returns the state of the named channel.
     fn channel(&self, channel: &ChannelId) -> Option<ChannelInfo>;
 
-    /// Joins the channel of `block`. Ready once the join survives a crash.
+    /// Joins the channel of `block`. Completes once the join is durable.
     fn join(&self, block: Block) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
 
-    /// The same with a ledger that begins at block `at`, or else at the channel's newest one.
+    /// Joins with a ledger that starts at block `at`, or by default at the channel's newest block.
     fn join_recent(
         &self,
         block: Block,
         at: Option<TrustedBlock>,
     ) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
 
-    /// Checks the config update in `envelope`, a serialized `common.Envelope`. Ready once the channel's chain has
-    /// accepted the new config, before it is in a block.
+    /// Validates the config update in `envelope`, a serialized `common.Envelope`. Completes once the chain has accepted
+    /// the new config, before it is committed in a block.
     fn update(&self, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>>;
 
     /// Removes a channel and its blocks from this node.
     fn remove<'a>(&'a self, channel: &'a ChannelId) -> BoxFuture<'a, Result<(), RemoveError>>;
 
-    /// Deletes old blocks of a channel from the disk; none if there is no such channel.
+    /// Deletes old blocks of a channel from disk. Returns `None` if the channel does not exist.
     fn prune(
         &self,
         channel: &ChannelId,
         request: PruneRequest,
     ) -> Option<BoxFuture<'_, Result<PruneReport, PruneError>>>;
 
-    /// Accepts a channel's archive as it is now; none if there is no such channel.
+    /// Accepts a channel's archive in its current state. Returns `None` if the channel does not exist.
     fn accept_archive(
         &self,
         channel: &ChannelId,
@@ -66,26 +66,26 @@ pub struct ChannelInfo {
     pub status: Status,
     /// Number of blocks on this node.
     pub height: Height,
-    /// The cluster, while this node is a member. Not in the reference's answer.
+    /// Cluster status while this node is a member. Not part of Fabric's response.
     pub consensus: Option<ConsensusInfo>,
-    /// Why the channel is not simply active. Not in the reference's answer.
+    /// Explanation of an abnormal channel state. Not part of Fabric's response.
     pub reason: Option<String>,
-    /// Unless all blocks stay on the disk and none is archived. Not in the reference's answer.
+    /// `None` if all blocks are retained on disk and none is archived. Not part of Fabric's response.
     pub retention: Option<RetentionInfo>,
 }
 
-/// A channel's cluster as one member knows it.
+/// One member's view of a channel's cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsensusInfo {
     pub kind: String,
     /// Leader, members, and which of them are active.
     pub cluster: ClusterStatus,
-    /// Addresses in the order of the cluster's members; empty while the config in force has other members.
+    /// Addresses in the order of the cluster's members; empty while the current config lists different members.
     pub addresses: Vec<String>,
 }
 
 impl ConsensusInfo {
-    /// A member for operators: its address, if that is known, and its id.
+    /// Formats a member for operators: its address, if known, and its ID.
     pub fn name(&self, id: ConsenterId) -> String {
         let place = self.cluster.members.iter().position(|member| *member == id);
         match place.and_then(|place| self.addresses.get(place)) {
@@ -98,7 +98,7 @@ impl ConsensusInfo {
 /// This node's relation to a channel (`consensusRelation`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relation {
-    /// A consenter by the config.
+    /// Listed as a consenter in the config.
     Consenter,
     /// Not a consenter.
     Follower,
@@ -117,7 +117,7 @@ pub enum Status {
     Onboarding,
     /// Stopped or quarantined.
     Inactive,
-    /// Its removal failed.
+    /// Removal of the channel failed.
     Failed,
 }
 
@@ -135,14 +135,15 @@ pub enum BlockChoice {
 pub enum FetchError {
     #[error("channel does not exist")]
     NoChannel,
-    /// This node follows the channel. Tools take this as the sign that it is not a member.
+    /// This node is a follower of the channel. Tools interpret this to mean that it is not a member.
     #[error("channel is not ready, he is a follower")]
     Follower,
     /// Above the tip.
     #[error("no such block number [{}] in index", .0.0)]
     NoBlock(BlockNumber),
     #[error(
-        "block {block} is pruned here and not read from an archive; the disk has the blocks from {first} on"
+        "block {block} has been pruned on this node and is not available from an archive; the first block on \
+         disk is {first}"
     )]
     Pruned { block: BlockNumber, first: BlockNumber },
     /// The block cannot be read.

@@ -1,4 +1,4 @@
-//! Statuses, headers and JSON texts of the reference.
+//! Fabric-compatible statuses, headers and JSON bodies.
 
 use std::fmt::Write;
 
@@ -24,8 +24,8 @@ struct ShortJson<'a> {
     url: String,
 }
 
-/// The list. `systemChannel` is always null: there is none since v3. `channels` is left out while empty, which
-/// suits strict and lenient readers alike (`docs/spec/dropin.md` §3).
+/// The channel list. `systemChannel` is always null because v3 has no system channel. `channels` is omitted when empty,
+/// which both strict and lenient parsers accept (`docs/spec/dropin.md` §3).
 #[derive(Serialize)]
 struct ListJson<'a> {
     #[serde(rename = "systemChannel")]
@@ -68,7 +68,7 @@ struct RetentionJson<'a> {
     trouble: Option<&'a str>,
 }
 
-/// Ids are those of the consensus type; leader 0 is none.
+/// IDs are assigned by the consensus type; leader 0 means no leader.
 #[derive(Serialize)]
 struct ConsensusJson<'a> {
     #[serde(rename = "type")]
@@ -137,7 +137,7 @@ pub(super) fn join_error(error: &JoinError) -> Response<Body> {
     }
 }
 
-/// An unsatisfied writers policy is 400 here, as in the reference.
+/// An unsatisfied writers policy returns 400 here, as in Fabric.
 pub(super) fn update_error(error: &UpdateError) -> Response<Body> {
     let status = match error {
         UpdateError::Unreadable(_) | UpdateError::InvalidEnvelope(_) | UpdateError::Refused { .. } => {
@@ -174,7 +174,7 @@ pub(super) fn fetch_error(error: &FetchError) -> Response<Body> {
     self::error(StatusCode::NOT_FOUND, &error.to_string())
 }
 
-/// 405.
+/// Builds a 405 response with an `Allow` header.
 pub(super) fn wrong_method(method: &Method, allow: &'static str) -> Response<Body> {
     let text = format!("invalid request method: {method}");
     with_text(error(StatusCode::METHOD_NOT_ALLOWED, &text), ALLOW, allow)
@@ -248,7 +248,7 @@ fn consensus_json(consensus: &ConsensusInfo) -> ConsensusJson<'_> {
 }
 
 pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response<Body> {
-    // These types have text keys and no map: they always serialize.
+    // Serialization cannot fail: these types have string keys and no maps.
     let text = serde_json::to_string(body).unwrap_or_default();
     let mut reply = Response::new(Body::from(Bytes::from(escaped(&text))));
     *reply.status_mut() = status;
@@ -264,7 +264,7 @@ fn escaped(json: &str) -> String {
     for character in json.chars() {
         match character {
             '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
-                let _ = write!(text, "\\u{:04x}", u32::from(character)); // a String takes everything
+                let _ = write!(text, "\\u{:04x}", u32::from(character)); // writing to a String cannot fail
             }
             other => text.push(other),
         }
@@ -279,7 +279,7 @@ pub(super) fn uncached(mut reply: Response<Body>) -> Response<Body> {
     reply
 }
 
-/// Adds a header, unless the text is not allowed in one.
+/// Adds a header, unless `text` is not a valid header value.
 fn with_text(mut reply: Response<Body>, name: HeaderName, text: &str) -> Response<Body> {
     if let Ok(value) = HeaderValue::from_str(text) {
         reply.headers_mut().insert(name, value);

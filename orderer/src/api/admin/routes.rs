@@ -41,7 +41,7 @@ impl<R> Clone for Api<R> {
     }
 }
 
-/// Serves `registrar`. A request body may have `body_bytes_max` bytes.
+/// Builds the router for `registrar`, limiting request bodies to `body_bytes_max` bytes.
 pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router {
     let api = Api {
         registrar,
@@ -76,7 +76,7 @@ pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router 
         .route("/participation/v1/channels/{channel}/blocks/{block}", any(block))
         .layer(middleware::from_fn(with_request_id))
         .fallback(async || no_such_path())
-        .layer(DefaultBodyLimit::disable()) // the form keeps its own, with its own words
+        .layer(DefaultBodyLimit::disable()) // the form enforces its own limit and error message
         .with_state(api)
 }
 
@@ -126,7 +126,7 @@ async fn join_recent<R: Registrar>(api: Api<R>, request: Request) -> Response<Bo
     }
 }
 
-/// Reads the join block, and has `join_with` join its channel.
+/// Reads the join block and passes it to `join_with`.
 async fn join<'a, R: Registrar>(
     api: &'a Api<R>,
     request: Request,
@@ -173,13 +173,13 @@ async fn update<R: Registrar>(api: &Api<R>, request: Request) -> Response<Body> 
     }
 }
 
-/// Logs what the reply cannot say, since its texts are the reference's.
+/// Logs the details that the Fabric-compatible response omits.
 fn refuse_form(error: &FormError) -> Response<Body> {
     if let FormError::TooLarge { bytes_max } = error {
         tracing::warn!(
             target: LOGGER,
-            "{error}: it may have {bytes_max} bytes (ChannelParticipation.MaxRequestBodySize); set that higher and restart \
-             the node if the channel's config is larger"
+            "{error}: the limit is {bytes_max} bytes (ChannelParticipation.MaxRequestBodySize); raise it and \
+             restart the node if the channel's config is larger"
         );
     }
     bad_request(&error.to_string())
@@ -313,10 +313,10 @@ async fn one_block<R: Registrar>(
     }
 }
 
-/// The channel in a path, after the checks that all its paths share.
+/// Parses the channel name in a path, after the checks common to all channel routes.
 #[expect(
     clippy::result_large_err,
-    reason = "a refusal is the reply itself, made once and sent at once"
+    reason = "the error is the HTTP response, built once and sent immediately"
 )]
 fn channel_name(name: &str, headers: &HeaderMap) -> Result<ChannelId, Response<Body>> {
     if !accepts_json(headers) {
@@ -337,7 +337,7 @@ fn parse_choice(id: &str) -> Option<BlockChoice> {
     }
 }
 
-/// True without the header, or if it names JSON. The reference looks for these texts only.
+/// Returns true if the `Accept` header is absent or allows JSON. Fabric matches only these strings.
 fn accepts_json(headers: &HeaderMap) -> bool {
     let Some(accept) = headers.get(ACCEPT).filter(|value| !value.is_empty()) else {
         return true;

@@ -30,7 +30,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 const BODY_BYTES_MAX: usize = 4_096;
 const UPDATE: &[u8] = b"an update";
 
-/// Channels as the test says.
+/// A registrar whose channels and errors are set by the test.
 #[derive(Default)]
 struct Fake {
     channels: Mutex<Vec<ChannelInfo>>,
@@ -141,7 +141,7 @@ impl Registrar for Fake {
     }
 }
 
-/// A reply in pieces.
+/// A parsed HTTP response.
 struct Reply {
     status: u16,
     head: String,
@@ -217,7 +217,7 @@ async fn reference_lists_every_route_and_method() {
     assert_eq!(served, cells.collect());
 }
 
-/// Sends `head` (request line and headers, lines ended by `\n`) and `body` on a connection of its own.
+/// Sends `head` (request line and headers, separated by `\n`) and `body` on a new connection.
 async fn send(to: SocketAddr, head: &str, body: &[u8]) -> Reply {
     let mut stream = TcpStream::connect(to).await.expect("a connection");
     let head = format!(
@@ -277,7 +277,7 @@ fn join_form() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn the_list_leaves_channels_out_while_there_are_none() {
+async fn empty_list_omits_the_channels_field() {
     let (addr, registrar) = start(Fake::default()).await;
     let reply = get(addr, "/participation/v1/channels").await;
     assert_eq!((reply.status, reply.text()), (200, "{\"systemChannel\":null}\n"));
@@ -292,7 +292,7 @@ async fn the_list_leaves_channels_out_while_there_are_none() {
 }
 
 #[tokio::test]
-async fn one_channel_is_told_with_five_fields_in_order() {
+async fn channel_info_has_five_fields_in_order() {
     let (addr, registrar) = start(Fake::default()).await;
     registrar.channels.lock().extend([
         channel("ch1"),
@@ -315,9 +315,9 @@ async fn one_channel_is_told_with_five_fields_in_order() {
     );
 }
 
-/// What the reference does not tell stands behind what it does.
+/// Ordain's additional fields follow Fabric's fields.
 #[tokio::test]
-async fn behind_the_five_fields_stand_the_cluster_and_what_is_wrong() {
+async fn consensus_and_reason_follow_the_standard_fields() {
     let (addr, registrar) = start(Fake::default()).await;
     let cluster = ClusterStatus {
         id: ConsenterId(2),
@@ -345,7 +345,7 @@ async fn behind_the_five_fields_stand_the_cluster_and_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn unknown_and_impossible_channels_are_told_apart() {
+async fn unknown_and_invalid_channel_names_get_different_errors() {
     let (addr, _) = start(Fake::default()).await;
     let reply = get(addr, "/participation/v1/channels/none").await;
     assert_eq!(
@@ -364,7 +364,7 @@ async fn unknown_and_impossible_channels_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_join_answers_created_with_the_channel_and_its_place() {
+async fn join_returns_created_with_channel_and_location() {
     let (addr, _) = start(Fake::default()).await;
     let reply = send(addr, POST, &join_form()).await;
     assert_eq!(reply.status, 201, "{}", reply.text());
@@ -422,7 +422,7 @@ async fn each_failed_join_has_its_status_and_text() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_not_the_form_is_refused_with_the_reason() {
+async fn malformed_form_is_rejected_with_the_reason() {
     let (addr, _) = start(Fake::default()).await;
     let block = block().encode_to_vec();
     let no_type = "POST /participation/v1/channels HTTP/1.1";
@@ -462,9 +462,9 @@ async fn a_body_that_is_not_the_form_is_refused_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_client_that_sends_far_too_much_hears_the_refusal() {
+async fn client_sending_oversized_body_receives_the_error() {
     let (addr, _) = start(Fake::default()).await;
-    // More than the sockets hold: the client would be cut off while it sends.
+    // Larger than the socket buffers, so an early close would interrupt the client while it sends.
     let large = vec![0; 16 << 20];
     let no_type = "POST /participation/v1/channels HTTP/1.1";
     for (head, body) in [(POST, form(&[("config-block", true, &large)])), (no_type, large)] {
@@ -525,7 +525,7 @@ async fn every_failed_fetch_is_not_found() {
 }
 
 #[tokio::test]
-async fn methods_a_path_does_not_have_are_named_with_those_it_has() {
+async fn unsupported_method_lists_the_allowed_methods() {
     let (addr, _) = start(Fake::default()).await;
     for (method, path, allow) in [
         ("PATCH", "/participation/v1/channels", "GET, POST, PUT"),
@@ -547,7 +547,7 @@ async fn methods_a_path_does_not_have_are_named_with_those_it_has() {
 }
 
 #[tokio::test]
-async fn a_client_must_take_json() {
+async fn client_must_accept_json() {
     let (addr, _) = start(Fake::default()).await;
     let asks = async |accept: &str, path: &str| {
         send(addr, &format!("GET {path} HTTP/1.1\nAccept: {accept}"), b"").await
@@ -567,7 +567,7 @@ async fn a_client_must_take_json() {
 }
 
 #[tokio::test]
-async fn the_root_leads_to_the_list_and_other_paths_nowhere() {
+async fn root_redirects_to_list_and_other_paths_are_404() {
     let (addr, _) = start(Fake::default()).await;
     let reply = get(addr, "/participation/v1").await;
     assert_eq!(
@@ -585,14 +585,14 @@ async fn the_root_leads_to_the_list_and_other_paths_nowhere() {
 }
 
 #[tokio::test]
-async fn a_request_id_of_the_client_comes_back() {
+async fn client_request_id_is_echoed() {
     let (addr, _) = start(Fake::default()).await;
     let head = "GET /participation/v1/channels HTTP/1.1\nX-Request-Id: mine";
     assert_eq!(send(addr, head, b"").await.header("X-Request-Id"), Some("mine"));
 }
 
 #[tokio::test]
-async fn over_tls_only_clients_of_the_authority_get_an_answer() {
+async fn tls_serves_only_clients_of_the_trusted_ca() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let files = Files::new(&ours.issue("server"));
     let acceptor = Acceptor::for_http(Some(&files.settings(true, &[ours.pem()])), LIMIT).expect("good files");
@@ -641,7 +641,7 @@ async fn stopping_ends_idle_connections_and_closes_the_port() {
 const PUT: &str = "PUT /participation/v1/channels HTTP/1.1\nContent-Type: multipart/form-data; boundary=xx";
 
 #[tokio::test]
-async fn an_update_that_was_taken_in_is_answered_like_a_join() {
+async fn accepted_update_gets_same_response_as_join() {
     let (addr, _) = start(Fake::default()).await;
     let reply = send(addr, PUT, &form(&[("config-update-envelope", true, UPDATE)])).await;
     assert_eq!(reply.status, 201);

@@ -1,14 +1,14 @@
-//! When a stream says SUCCESS: the node's setting, or what the client asks for in the request metadata.
+//! Selects when a stream sends SUCCESS, from the node's setting or the client's request metadata.
 
 use http::HeaderMap;
 use tonic::Status;
 
 use crate::config::Acknowledge;
 
-/// Request metadata by which a client chooses for its stream.
+/// Metadata key with which a client selects the level for its stream.
 pub const METADATA: &str = "x-acknowledge";
 
-/// The level of a stream with these headers on a node with this `setting`.
+/// Returns the acknowledgement level requested in `headers`, defaulting to `setting`.
 pub fn asked(headers: &HeaderMap, setting: Acknowledge) -> Result<Acknowledge, Status> {
     let Some(value) = headers.get(METADATA) else {
         return Ok(setting);
@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_wins_over_the_setting_and_unknown_values_are_refused() {
+    fn metadata_overrides_setting_and_unknown_values_are_rejected() {
         let mut headers = HeaderMap::new();
         assert_eq!(
             asked(&headers, Acknowledge::Committed).unwrap(),

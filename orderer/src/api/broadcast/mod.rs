@@ -1,22 +1,22 @@
-//! The Broadcast RPC: envelopes in, one response each, in their order.
+//! The Broadcast RPC: sends one response per envelope, in order.
 //!
 //! ```text
 //!          up to 128 that are here       checks, on the pool       chain accepts       durable, if `committed`
 //! client ───────────────────────> read ───────────────────> enqueue ───────────> answer ─────────────────────> client
 //! ```
 //!
-//! The three stages of a stream run at the same time, so a client that pipelines never waits for a round trip. A stream
-//! with one envelope needs no task, and its whole reply leaves at once. The first response that is not SUCCESS ends the
-//! stream with gRPC status OK; what came after it was not ordered (`docs/spec/behaviour.md` §1.1).
+//! The three stages of a stream run concurrently, so a pipelining client never waits for a round trip. A stream with a
+//! single envelope needs no task, and its whole response is sent in one piece. The first non-SUCCESS response closes
+//! the stream with gRPC status OK; later envelopes are not ordered (`docs/spec/behaviour.md` §1.1).
 //!
 //! | module | holds |
 //! |---|---|
 //! | [`acknowledge`] | when SUCCESS is sent: setting and request metadata |
-//! | [`refusals`] | refusals in the log |
+//! | [`refusals`] | rate-limited logging of rejections |
 //! | [`reply`] | responses, encoded once |
 //! | `stream` | the stages |
 //!
-//! Not here: checks, and the way to the chains (`multichannel::intake`).
+//! Validation and submission to the chains are in `multichannel::intake`.
 
 pub mod acknowledge;
 pub mod refusals;
@@ -42,7 +42,7 @@ use crate::tls::Peer;
 use refusals::Refusals;
 use stream::ThrottledClient;
 
-/// Logger of this service; the name is the one operators know from the reference.
+/// Logger name of this service, the same as in Fabric.
 pub const LOGGER: &str = "orderer.common.broadcast";
 
 /// The Broadcast service of one listener, shared by its streams.
@@ -50,11 +50,11 @@ pub struct Broadcast {
     pub intake: Arc<Intake>,
     /// Default acknowledgement level.
     pub acknowledge: Acknowledge,
-    /// Longest message taken, in bytes.
+    /// Maximum message size in bytes.
     pub recv_bytes_max: usize,
     /// Memory for large messages.
     pub budget: ReceiveBudget,
-    /// True once the node stops: idle streams end then.
+    /// Set on shutdown, which closes idle streams.
     pub stopping: watch::Receiver<bool>,
     pub refusals: Arc<Refusals>,
     /// The open streams of the node.

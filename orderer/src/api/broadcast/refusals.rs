@@ -1,7 +1,7 @@
-//! Refusals in the log, so that clients that try again and again do not fill it.
+//! Rate-limited logging of rejected envelopes, so that retrying clients cannot flood the log.
 //!
-//! Errors of clients are logged as often as tools may expect them. That a channel cannot order is logged once a second
-//! for each channel. Both lines have the number of further refusals.
+//! Client errors are logged as often as tools may expect them. An unavailable channel is logged at most once per
+//! second. Both kinds of line include the number of suppressed messages.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use protos::wire::common::Status as WireStatus;
 use super::LOGGER;
 use crate::multichannel::intake::Refusal;
 
-/// What was logged for each channel.
+/// Per-channel log rate limiters.
 #[derive(Debug)]
 pub struct Refusals {
     unavailable: LogLimiter<String>,
@@ -29,7 +29,7 @@ impl Default for Refusals {
 }
 
 impl Refusals {
-    /// Logs that `client` was refused, unless that was logged a moment ago.
+    /// Logs a rejection for `client`, subject to the rate limit.
     pub fn tell(&self, refusal: &Refusal, client: SocketAddr) {
         let Some(more) = self.news(refusal) else {
             return;
@@ -47,7 +47,7 @@ impl Refusals {
         );
     }
 
-    /// The text about refusals that were not logged; none if this one is not logged either.
+    /// Returns the note about suppressed messages, or `None` if this rejection is suppressed too.
     fn news(&self, refusal: &Refusal) -> Option<String> {
         if refusal.status == WireStatus::ServiceUnavailable {
             let channel = refusal.channel.clone();
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_that_cannot_order_is_told_of_once_and_a_mistake_a_few_times() {
+    fn unavailable_is_logged_once_and_client_errors_several_times() {
         let refusals = Refusals::default();
         let told = |status, channel, times| {
             let refusal = refusal(status, channel);

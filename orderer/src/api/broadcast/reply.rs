@@ -11,7 +11,7 @@ use crate::multichannel::intake::Refusal;
 /// One SUCCESS, framed: prefix, then field 1 = 200.
 const SUCCESS: [u8; 8] = [0, 0, 0, 0, 3, 0x08, 0xc8, 0x01];
 
-/// Most SUCCESS responses in one slice.
+/// Maximum number of SUCCESS responses in one slice.
 pub const SUCCESSES_MAX: usize = 128;
 
 static SUCCESSES: [[u8; SUCCESS.len()]; SUCCESSES_MAX] = [SUCCESS; SUCCESSES_MAX];
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_constant_is_a_success_without_text() {
+    fn success_constant_encodes_status_without_info() {
         assert_eq!(successes(1), response(Status::Success, String::new()));
         assert_eq!(successes(3).len(), 3 * SUCCESS.len());
     }

@@ -11,10 +11,10 @@ use crate::cause::{Cause, cause};
 use crate::processor::Rules;
 use crate::processor::filter::{expiry, maintenance};
 
-/// Why a client may not read, or not any more. It sees FORBIDDEN and no text.
+/// Reason for denying or revoking read access. The client sees only FORBIDDEN.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AccessDenied {
-    /// Its certificate has ended.
+    /// The client's certificate has expired.
     #[error("deliver client identity expired {:.1}s before", .ago.as_secs_f64())]
     Expired { ago: Duration },
     /// The readers policy is not met.
@@ -22,17 +22,17 @@ pub enum AccessDenied {
     Policy(#[source] Cause),
 }
 
-/// One request's right to read.
+/// Authorization state of one request.
 #[derive(Clone, Debug)]
 pub struct Access {
-    /// When the certificate ends; none where that is not looked at.
+    /// Certificate expiry time; `None` if expiry is not checked.
     expires_at: Option<SystemTime>,
-    /// The config under which the policy was met last.
+    /// Sequence of the config under which the policy was last satisfied.
     granted_at: Option<ConfigSeq>,
 }
 
 impl Access {
-    /// Nothing granted yet.
+    /// Creates the state for a request that is not yet authorized.
     pub fn of(request: &SeekRequest, no_expiration_checks: bool) -> Self {
         let expires_at = configtx::identity::expires_at(request.creator());
         Self {
@@ -41,7 +41,7 @@ impl Access {
         }
     }
 
-    /// Checks expiry, and the policy where the config is another one than at the last check.
+    /// Checks certificate expiry, and re-evaluates the policy if the config has changed.
     pub fn check(
         &mut self,
         request: &SeekRequest,

@@ -15,7 +15,7 @@ use crate::multichannel::view::View;
 use crate::multichannel::{ChannelRole, Manager};
 use crate::processor::Rules;
 
-/// Most blocks in one read.
+/// Maximum number of blocks per read.
 const BLOCKS_AT_ONCE: usize = 16;
 /// A read ends after this many bytes.
 const BYTES_AT_ONCE: usize = 1 << 20;
@@ -27,7 +27,7 @@ impl Channels for Manager {
         let view = channel.view().ok_or(WireStatus::ServiceUnavailable)?;
         let errored = match &*channel.role() {
             ChannelRole::Chain { chain, .. } => chain.errored(),
-            // A consenter that cannot order has valid blocks, but soon not the newest.
+            // A consenter that cannot order still has valid blocks, but will fall behind.
             ChannelRole::Follower { reason: Some(_), .. } | ChannelRole::None => watch::channel(true).1,
             ChannelRole::Follower { reason: None, .. } => return Err(WireStatus::NotFound),
         };
@@ -94,7 +94,7 @@ impl Source for ChannelSource {
     }
 }
 
-/// The first blocks, as many as one read may bring.
+/// Collects leading blocks up to the limits of one read.
 fn gather(
     found: impl Iterator<Item = Result<SealedBlock, ReadError>>,
     end: BlockNumber,
@@ -104,7 +104,7 @@ fn gather(
     for block in found {
         let block = match block {
             Ok(block) => block,
-            // The blocks before a damaged one are still good.
+            // Blocks before a corrupt block are still valid.
             Err(_) if !blocks.is_empty() => break,
             Err(error) => return Err(error),
         };

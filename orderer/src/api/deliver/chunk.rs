@@ -1,4 +1,4 @@
-//! Blocks that are sent to a reader: whole, or in parts where memory is short.
+//! Blocks sent to a reader, either whole or in parts when memory is low.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use super::memory_budget::Reader;
 
 /// A block, or a part of one.
 pub(super) struct Chunk {
-    /// Comes before the bytes of a block; empty for later parts.
+    /// Prefix of the block; empty for later parts.
     pub(super) head: Bytes,
     pub(super) bytes: Bytes,
     /// Offset of the next part; none at the end of the block.
@@ -16,8 +16,8 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
-    /// The blocks, each with its head, for which there is memory now; or a part of the first one. Nothing is held behind a
-    /// part, since the rest of that block needs the memory.
+    /// Returns the leading blocks that fit in memory, or a part of the first block if none fits. Nothing is buffered
+    /// after a partial block, since its remainder needs the memory.
     pub(super) fn of(blocks: impl IntoIterator<Item = [Bytes; 2]>, reader: &Reader) -> VecDeque<Self> {
         let mut chunks = VecDeque::new();
         for [head, block] in blocks {
@@ -36,7 +36,7 @@ impl Chunk {
         chunks
     }
 
-    /// As much of `block` from `from` on as may be sent now.
+    /// Returns as much of `block`, starting at offset `from`, as the reader's share allows.
     pub(super) fn part(head: Bytes, block: &Bytes, from: usize, reader: &Reader) -> Self {
         let bytes = reader.part(block.get(from..).unwrap_or_default());
         let next = from + bytes.len();
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_held_behind_a_part_even_if_there_is_room_again() {
+    fn no_block_is_buffered_after_a_partial_block() {
         let budget = MemoryBudget::new(64 * BLOCK_BYTES, Gauge::default());
         let mut others = Vec::new();
         while let Some(held) = budget.reader().hold(&block()) {

@@ -1,12 +1,13 @@
-//! Limits the memory for blocks that are sent to readers, however slowly those read.
+//! Limits the memory used by blocks being sent to readers, however slow the readers are.
 //!
 //! ```text
 //! block read ──> hold: within the reader's share? ─┬─ yes ─> the whole block, in flight until the connection has it
 //!                                                  └─ no ──> part: a copy of its beginning; the rest is read again
 //! ```
 //!
-//! A reader may have an eighth of the free memory in flight, and [`PART_BYTES_MIN`] always. So no reader waits for
-//! another: the more there are, the less each of them holds. Bytes that many read count once.
+//! A reader may have an eighth of the free memory in flight, and always at least [`PART_BYTES_MIN`]. Readers therefore
+//! never wait for each other: each share shrinks as their number grows. Bytes shared by several readers are counted
+//! once.
 //!
 //! Decision and figures: `docs/adr/026-readers-share-the-memory-for-blocks.md`.
 
@@ -24,14 +25,13 @@ use crate::metrics::Gauge;
 const BUDGET_BYTES: usize = 256 << 20;
 /// One reader may have the free memory divided by this.
 const SHARE: usize = 8;
-/// What a reader may always have.
+/// Minimum share of a reader.
 pub const PART_BYTES_MIN: usize = 32 << 10;
-/// Nothing more is read for a reader with so much in flight: two blocks of 2 MiB, so that one is sent while the next is
-/// fetched.
+/// Read-ahead limit per reader: two 2 MiB blocks, so that one is sent while the next is fetched.
 const AHEAD_BYTES_MAX: usize = 4 << 20;
-/// With a smaller share than what is read at once, blocks are read one at a time.
+/// If a reader's share is below this read batch size, blocks are read one at a time.
 const SHORT_BYTES: usize = 1 << 20;
-/// Reads from the disk at a time. What they bring is not counted yet.
+/// Maximum number of concurrent disk reads. Their bytes are not yet counted in the budget.
 pub(super) const READS_MAX: usize = 16;
 
 /// The memory for blocks in flight. Clones share it.
@@ -48,7 +48,7 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct BytesInUse {
-    /// Number of readers that have bytes in flight, by the address where these begin.
+    /// Number of readers of each in-flight buffer, keyed by the buffer's start address.
     readers: HashMap<usize, usize>,
     bytes: usize,
 }
@@ -63,7 +63,7 @@ pub struct Reader {
 #[derive(Debug, Default)]
 struct InFlight {
     bytes: AtomicUsize,
-    /// Notified when some of them were sent.
+    /// Notified when in-flight bytes have been sent.
     sent: Notify,
 }
 
@@ -102,7 +102,7 @@ impl MemoryBudget {
 }
 
 impl Shared {
-    /// The most that one reader may have in flight now.
+    /// Returns the current in-flight limit per reader.
     fn share(&self, held: &BytesInUse) -> usize {
         let free = self.bytes_max.saturating_sub(held.bytes);
         (free / SHARE).max(PART_BYTES_MIN)
@@ -131,7 +131,7 @@ impl Shared {
     }
 }
 
-/// Identifies bytes: no two that are held begin at the same address.
+/// Identifies a buffer: no two tracked buffers start at the same address.
 fn address(bytes: &Bytes) -> usize {
     bytes.as_ptr().addr()
 }
@@ -141,7 +141,7 @@ impl Reader {
         self.budget.0.share(&self.budget.0.held.lock())
     }
 
-    /// True while so little is free that no more should be read than is sent at once.
+    /// Returns true if memory is too low for read-ahead.
     pub fn is_short(&self) -> bool {
         self.share() < SHORT_BYTES
     }
@@ -158,7 +158,7 @@ impl Reader {
         Some(self.track(bytes.clone()))
     }
 
-    /// Copies the beginning of `bytes`, as long as the reader's share, and counts it in the same way.
+    /// Copies a prefix of `bytes` that fits the reader's share, and counts it until it is dropped.
     pub fn part(&self, bytes: &[u8]) -> Bytes {
         let part = Bytes::copy_from_slice(&bytes[..bytes.len().min(self.share())]);
         self.budget.0.add(&mut self.budget.0.held.lock(), &part);
@@ -174,16 +174,16 @@ impl Reader {
         })
     }
 
-    /// Ready once so much was sent that more should be read. For one task at a time.
+    /// Waits until enough bytes have been sent to read more. Only one task may wait at a time.
     pub async fn ready(&self) {
         while self.in_flight.bytes.load(Ordering::Relaxed) >= self.share().min(AHEAD_BYTES_MAX) {
             self.in_flight.sent.notified().await;
         }
     }
 
-    /// Waits until the disk may be read. Never takes long: no permit is held while a client is waited for.
+    /// Waits for a disk read permit. The wait is short because no permit is held while waiting for a client.
     pub async fn read_permit(&self) -> Option<ReadPermit> {
-        // It is never closed.
+        // The semaphore is never closed.
         Arc::clone(&self.budget.0.reads).acquire_owned().await.ok()
     }
 }
@@ -202,7 +202,7 @@ impl AsRef<[u8]> for TrackedBytes {
 }
 
 impl Drop for TrackedBytes {
-    /// The bytes are freed after this, so nothing else can be at their address before.
+    /// The buffer is freed only after this call, so its address cannot be reused while it is tracked.
     fn drop(&mut self) {
         self.budget.0.remove(&self.bytes);
         self.in_flight
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_counts_once_however_many_read_it() {
+    fn block_shared_by_readers_is_counted_once() {
         let (budget, gauge) = budget_of(64 * BLOCK_BYTES);
         let (one, other) = (budget.reader(), budget.reader());
         let block = block();
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_stall_leave_room_and_cost_no_more_than_is_stated() {
+    fn stalled_readers_stay_within_the_documented_memory_bound() {
         const BUDGET: usize = 64 * BLOCK_BYTES;
         let (budget, _) = budget_of(BUDGET);
         let mut stalled = Vec::new();
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_more_is_read_for_who_has_enough_on_its_way() {
+    fn read_ahead_stops_at_the_in_flight_limit() {
         let (budget, _) = budget_of(1024 * BLOCK_BYTES);
         let (reader, other) = (budget.reader(), budget.reader());
         let mut sent = Vec::new();

@@ -1,4 +1,4 @@
-//! Deliver responses, framed. A block goes out as the bytes that are stored, with a few bytes before them.
+//! Framed Deliver responses. A block is sent as its stored bytes, preceded by a short prefix.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -9,7 +9,7 @@ use protos::wire::orderer::{DeliverResponse, deliver_response};
 
 use crate::codec;
 
-/// The two parts of a framed block response: what comes before the block, and its stored bytes.
+/// Returns the two parts of a framed block response: the prefix and the stored block bytes.
 pub fn block(block: &SealedBlock) -> [Bytes; 2] {
     let head = block.deliver_frame_head();
     let mut out = BytesMut::with_capacity(codec::PREFIX_BYTES + head.len());
@@ -18,8 +18,8 @@ pub fn block(block: &SealedBlock) -> [Bytes; 2] {
     [out.freeze(), block.bytes().clone()]
 }
 
-/// The same for a client that wants headers and metadata only, with nothing before it. A config block goes out whole all
-/// the same.
+/// Returns a framed response with only the header and metadata, and an empty prefix. Config blocks are always sent in
+/// full.
 pub fn header_with_signatures(sealed: &SealedBlock) -> [Bytes; 2] {
     match sealed.decode() {
         Ok(decoded) if !block::is_config_block(&decoded) => {
@@ -29,12 +29,13 @@ pub fn header_with_signatures(sealed: &SealedBlock) -> [Bytes; 2] {
             };
             [Bytes::new(), respond(deliver_response::Type::Block(stripped))]
         }
-        // What does not decode cannot have come out of the ledger's checks; the client may judge it.
+        // Stored blocks have been validated and should decode. If one does not, send it unchanged for the client to
+        // verify.
         _ => self::block(sealed),
     }
 }
 
-/// The framed end of a request.
+/// Returns the framed status that ends a request.
 pub fn status(status: Status) -> Bytes {
     respond(deliver_response::Type::Status(status as i32))
 }

@@ -1,12 +1,12 @@
-//! The Deliver RPC: seek requests in; blocks and one status for each, in their order.
+//! The Deliver RPC: responds to each seek request, in order, with blocks and a final status.
 //!
 //! ```text
 //! SeekInfo envelope -> request: parse, time, TLS hash -> channel -> seek: cursor steps -> block bytes as stored
 //!                                  400                     404        access before each block: 403
 //! ```
 //!
-//! SUCCESS keeps the stream open for the next request; any other status ends it with gRPC status OK
-//! (`docs/spec/behaviour.md` §2). Requests that come early wait in the stream.
+//! SUCCESS keeps the stream open for the next request; any other status closes it with gRPC status OK
+//! (`docs/spec/behaviour.md` §2). Pipelined requests wait in the stream.
 //!
 //! | module | holds |
 //! |---|---|
@@ -54,7 +54,7 @@ use request::SeekRequest;
 use seek::BlockSink;
 use source::Channels;
 
-/// Logger of this service; the name is the one operators know from the reference.
+/// Logger name of this service, the same as in Fabric.
 pub const LOGGER: &str = "common.deliver";
 
 /// Frames queued for a client that reads slowly: about four blocks of two frames each.
@@ -65,27 +65,27 @@ const REPLIES_MAX: usize = 8;
 pub struct Deliver {
     /// The channels of this node.
     pub channels: Arc<dyn Channels>,
-    /// How far a request's timestamp may be from ours.
+    /// Maximum difference between a request's timestamp and the local time.
     pub time_window: Duration,
-    /// Expired certificates are let in, for repair.
+    /// Accept expired certificates, for recovery.
     pub no_expiration_checks: bool,
     /// Whether requests must carry the hash of the client's TLS certificate: on listeners with mutual TLS.
     pub binds_to_tls: bool,
-    /// Longest request taken, in bytes; a large one is taken by no listener ([`LARGE_BYTES_MIN`]).
+    /// Maximum request size in bytes, capped at [`LARGE_BYTES_MIN`] on every listener.
     pub recv_bytes_max: usize,
     /// Memory for large messages; requests need none.
     pub budget: ReceiveBudget,
     /// Memory for blocks that are sent.
     pub memory: MemoryBudget,
-    /// True once the node stops: streams that have sent what there is end then.
+    /// Set on shutdown. Streams then close after sending all available blocks.
     pub stopping: watch::Receiver<bool>,
-    /// Limits how often refusals are logged.
+    /// Rate-limits log messages about rejected requests.
     pub refusals: Arc<ClientErrorLimiter>,
     /// The open streams and requests of the node.
     pub tasks: Tasks,
     /// Writes requests to files, if that is enabled.
     pub trace: Option<RequestTrace>,
-    /// Notes deliveries for traces, if these are enabled.
+    /// Records deliveries if tracing is enabled.
     pub telemetry: Option<Telemetry>,
     pub metrics: Arc<Metrics>,
 }
@@ -94,12 +94,12 @@ pub struct Deliver {
 #[derive(Clone, Debug)]
 pub struct Client {
     pub address: SocketAddr,
-    /// Hash of its TLS certificate, if it showed one.
+    /// Hash of the client's TLS certificate, if one was presented.
     pub tls_hash: Option<[u8; 32]>,
 }
 
 impl Client {
-    /// A client that showed this TLS certificate, in DER.
+    /// Creates a client from its address and DER-encoded TLS certificate.
     pub fn new(address: SocketAddr, tls_certificate: Option<&[u8]>) -> Self {
         Self {
             address,
@@ -143,7 +143,7 @@ impl Deliver {
         }
     }
 
-    /// Serves request after request; how the call ends.
+    /// Serves requests sequentially and returns the final gRPC status.
     async fn serve<B>(
         &self,
         messages: &mut MessageStream<B>,
@@ -161,7 +161,7 @@ impl Deliver {
                 Ok(None) => return Ok(Status::ok("")),
                 Err(status) => return Ok(status),
             };
-            // A copy: a stream that lasts for days must not keep the frame in which its request came.
+            // Copy the request so that a long-lived stream does not retain the receive buffer.
             let received = Bytes::copy_from_slice(&received);
             if let Some(trace) = &self.trace {
                 trace.keep(&received);
@@ -174,7 +174,7 @@ impl Deliver {
         }
     }
 
-    /// The next request; none at the client's half-close. An idle stream ends when the node stops.
+    /// Returns the next request, or `None` when the client half-closes. An idle stream is closed on shutdown.
     async fn next_request<B>(&self, messages: &mut MessageStream<B>) -> Result<Option<Bytes>, Status>
     where
         B: Body<Data = Bytes> + Unpin,
@@ -188,7 +188,7 @@ impl Deliver {
         }
     }
 
-    /// Serves one request; the status that ends it.
+    /// Serves one request and returns its final status.
     async fn answer(
         &self,
         received: Bytes,
@@ -209,7 +209,7 @@ impl Deliver {
         }
     }
 
-    /// The checks before the first block, in the order of `docs/spec/behaviour.md` §2.2.
+    /// Validates a request before the first block is sent, in the order of `docs/spec/behaviour.md` §2.2.
     fn accept(&self, received: Bytes, client: &Client) -> Result<seek::Seek, WireStatus> {
         let now = SystemTime::now();
         let checked = SeekRequest::parse(received).and_then(|request| {
@@ -238,15 +238,15 @@ impl Deliver {
             let channel = Excerpt::name(request.channel());
             tracing::warn!(
                 target: LOGGER,
-                "rejecting deliver for channel '{channel}' from {} with {status}: channel is not here or cannot be \
-                 read{more}",
+                "rejecting deliver for channel '{channel}' from {} with {status}: channel does not exist on \
+                 this node or cannot be read{more}",
                 client.address
             );
         }
     }
 }
 
-/// Counts one request in the metrics of its channel; as completed when it is dropped.
+/// Records one request in the channel's metrics, and marks it completed on drop.
 struct RequestMetrics {
     channel: Option<Arc<ChannelMetrics>>,
     is_success: bool,

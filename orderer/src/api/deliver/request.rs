@@ -8,35 +8,35 @@ use protos::envelope::{OpenError, Opened};
 use protos::wire::common::SignatureHeader;
 use protos::wire::orderer::SeekInfo;
 
-/// An opened request with its signer.
+/// A parsed request and its signer.
 #[derive(Clone, Debug)]
 pub struct SeekRequest {
     opened: Opened,
     creator: Bytes,
 }
 
-/// Why a request is refused before its channel is looked for. Clients see `BAD_REQUEST` and no text.
+/// Reason for rejecting a request before the channel lookup. Clients see only `BAD_REQUEST`.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RequestError {
     /// Envelope, payload or channel header cannot be read.
     #[error(transparent)]
     Unreadable(#[from] OpenError),
     /// The signature header is absent or cannot be read.
-    #[error("signature header does not decode: {0}")]
+    #[error("cannot decode the signature header: {0}")]
     SignatureHeader(prost::DecodeError),
-    /// No timestamp, or one beyond the range of time.
+    /// The timestamp is missing or out of range.
     #[error("channel header has no timestamp")]
     NoTimestamp,
     /// The clocks disagree by more than the window.
-    #[error("timestamp is {apart:?} away from our time, {window:?} is allowed")]
+    #[error("timestamp differs from the server time by {apart:?}; the maximum is {window:?}")]
     TimeApart { apart: Duration, window: Duration },
-    /// The TLS certificate hash is missing, or that of another certificate.
+    /// The TLS certificate hash is missing or does not match.
     #[error("request is not bound to the client's TLS certificate")]
     TlsBinding,
 }
 
 impl RequestError {
-    /// What kind of mistake it is, without its figures.
+    /// Returns the error category, without variable details.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Unreadable(_) => "unreadable",
@@ -80,7 +80,7 @@ impl SeekRequest {
         whole?.checked_add(nanos)
     }
 
-    /// Checks that the request names the TLS certificate of the connection it came over.
+    /// Checks that the request carries the hash of the connection's TLS certificate.
     pub fn check_tls(&self, client: Option<&[u8; 32]>) -> Result<(), RequestError> {
         let named = &self.opened.channel_header.tls_cert_hash;
         match client {
@@ -89,7 +89,7 @@ impl SeekRequest {
         }
     }
 
-    /// The channel it asks for.
+    /// The requested channel.
     pub fn channel(&self) -> &str {
         &self.opened.channel_header.channel_id
     }
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_window_reaches_both_ways() {
+    fn time_window_applies_to_past_and_future() {
         let at = |seconds| request(Some(prost_types::Timestamp { seconds, nanos: 0 }), b"");
         let now = UNIX_EPOCH + Duration::from_secs(1000);
         let window = Duration::from_secs(10);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tls_hash_must_be_that_of_the_connection() {
+    fn tls_hash_must_match_the_connection() {
         let bound = request(None, &[7; 32]);
         assert!(bound.check_tls(Some(&[7; 32])).is_ok());
         assert!(bound.check_tls(Some(&[8; 32])).is_err());

@@ -1,4 +1,4 @@
-//! One seek request: from the checks on its channel to the status that ends it.
+//! Serves one seek request, from the channel checks to the final status.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ pub(super) struct Seek {
     access: Access,
     cursor: Cursor,
     heights: watch::Receiver<Height>,
-    /// For requests that end when the channel cannot promise fresh blocks.
+    /// Set for requests that must fail when the chain is in an error state.
     errored: Option<watch::Receiver<bool>>,
     headers_only: bool,
     read_ahead: VecDeque<Chunk>,
@@ -44,7 +44,7 @@ pub(super) struct Seek {
 /// Why there is no block to send.
 enum NoBlock {
     Client(ClientGone),
-    /// The request ends with it.
+    /// The final status of the request.
     Status(WireStatus),
 }
 
@@ -54,7 +54,7 @@ impl From<ClientGone> for NoBlock {
     }
 }
 
-/// How often a read is tried again after a repair: the disk may fail for good.
+/// Maximum number of read retries after a repair, since the disk may have failed permanently.
 const REPAIRS_MAX: u32 = 3;
 
 /// Sends blocks within the reader's share of the memory.
@@ -106,7 +106,7 @@ impl Seek {
         self.request.channel()
     }
 
-    /// Sends blocks until the request ends; with which status.
+    /// Sends the requested blocks and returns the final status.
     pub(super) async fn run(mut self, sink: BlockSink<'_>) -> Result<WireStatus, ClientGone> {
         let ended = self.send_blocks(sink).await;
         self.metrics.is_success = ended == Ok(WireStatus::Success);
@@ -143,7 +143,7 @@ impl Seek {
         }
     }
 
-    /// Where to note the delivery of this block, if it may belong to a trace.
+    /// Returns the telemetry handle if this block may belong to a trace.
     fn tracing(&self, number: BlockNumber) -> Option<&Telemetry> {
         let telemetry = self.telemetry.as_ref()?;
         telemetry
@@ -151,14 +151,14 @@ impl Seek {
             .then_some(telemetry)
     }
 
-    /// Waits for the next block. The status if the request ends instead.
+    /// Waits for the next block. Returns a status if the request ends first.
     async fn wait(&mut self, sink: &ReplySink) -> Result<Option<WireStatus>, ClientGone> {
         let unavailable = Ok(Some(WireStatus::ServiceUnavailable));
         tokio::select! {
             biased;
             grown = self.heights.changed() => match grown {
                 Ok(()) => Ok(None),
-                Err(_) => unavailable, // the channel is gone
+                Err(_) => unavailable, // the channel was removed
             },
             () = sink.closed() => Err(ClientGone),
             () = errored(&mut self.errored) => unavailable,
@@ -173,7 +173,7 @@ impl Seek {
         checked.map_err(|denied| forbidden(&self.request, self.client, &denied, &self.refusals))
     }
 
-    /// Block `number`, which is below `height`, or its beginning. Reads several at a time.
+    /// Returns block `number`, which is below `height`, or its first part. Reads blocks in batches.
     async fn next_block(
         &mut self,
         number: BlockNumber,
@@ -190,8 +190,8 @@ impl Seek {
         next.ok_or(NoBlock::Status(WireStatus::ServiceUnavailable))
     }
 
-    /// Reads blocks from `first` on, once most of the last ones were sent. Waits for one that is damaged here until it
-    /// is repaired. The permit is kept until the blocks are counted in the memory budget.
+    /// Reads blocks starting at `first`, once most of the previous batch has been sent. Waits for a corrupt block to be
+    /// repaired. The permit is held until the blocks are counted in the memory budget.
     async fn read(
         &self,
         first: BlockNumber,
@@ -200,7 +200,7 @@ impl Seek {
     ) -> Result<(Vec<SealedBlock>, Option<ReadPermit>), NoBlock> {
         let reader = sink.reader;
         sink.unless_gone(reader.ready()).await?;
-        // If memory is short, no more is read than is sent.
+        // Do not read ahead when memory is low.
         let end = if reader.is_short() { first.next() } else { end };
         let recent = self.source.recent(first, end);
         if !recent.is_empty() {
@@ -217,7 +217,8 @@ impl Seek {
             drop(permit);
             if let ReadError::Pruned { .. } = error {
                 let blocks = sink.unless_gone(self.source.archived(first, end)).await?;
-                // Also while the archive is away: peers and orderers take any other status for something else.
+                // Return `NOT_FOUND` even if the archive is unavailable: peers and orderers would misinterpret any
+                // other status.
                 let found = (!blocks.is_empty()).then_some((blocks, None));
                 return found.ok_or(NoBlock::Status(WireStatus::NotFound));
             }
@@ -236,7 +237,7 @@ impl Seek {
         }
     }
 
-    /// Reading may go on to before this block: the one after the stop, or the height.
+    /// Returns the exclusive upper bound for reads: the block after the stop position, or the height.
     fn end_of_reading(&self, number: BlockNumber, height: Height) -> BlockNumber {
         let stop = self.cursor.stop().next();
         let end = height.next_number();
@@ -273,14 +274,14 @@ impl Seek {
         Ok(())
     }
 
-    /// Reads a block again, for the part that begins at `from`.
+    /// Rereads a block and returns the part starting at offset `from`.
     async fn next_part(
         &self,
         number: BlockNumber,
         from: usize,
         sink: BlockSink<'_>,
     ) -> Result<Chunk, ClientGone> {
-        // Half a message was sent: without the rest the stream must break.
+        // Part of the message was already sent, so the stream must be aborted if the rest cannot be read.
         let read = self.read(number, number.next(), sink).await;
         let (blocks, _permit) = read.map_err(|_| ClientGone)?;
         let block = blocks.first().ok_or(ClientGone)?;
@@ -290,7 +291,7 @@ impl Seek {
 }
 
 impl BlockSink<'_> {
-    /// Runs `work`, unless the client disconnects before.
+    /// Runs `work` unless the client disconnects first.
     async fn unless_gone<T>(self, work: impl Future<Output = T>) -> Result<T, ClientGone> {
         tokio::select! {
             biased;
@@ -300,7 +301,7 @@ impl BlockSink<'_> {
     }
 }
 
-/// Ready when the channel is in error, if that matters.
+/// Completes when the chain enters an error state. Never completes for best-effort requests.
 async fn errored(errored: &mut Option<watch::Receiver<bool>>) {
     match errored {
         // A closed channel means that the chain is gone.

@@ -1,4 +1,4 @@
-//! The channels, as deliver streams read them.
+//! Read access to channels for Deliver streams.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::processor::Rules;
 
 /// The channels that can be read.
 pub trait Channels: Send + Sync {
-    /// Finds a channel by its name, or says with which status the request ends.
+    /// Finds a channel by name. The error is the final status of the request.
     fn find(&self, channel: &str) -> Result<Arc<dyn Source>, WireStatus>;
 }
 
@@ -22,30 +22,30 @@ pub trait Channels: Send + Sync {
 pub trait Source: Send + Sync {
     fn rules(&self) -> Arc<Rules>;
 
-    /// The durable height, as it grows.
+    /// Subscribes to the durable height.
     fn heights(&self) -> watch::Receiver<Height>;
 
-    /// True while fresh blocks cannot be promised.
+    /// True while the chain cannot guarantee up-to-date blocks.
     fn errored(&self) -> watch::Receiver<bool>;
 
-    /// Blocks from `first` on that are in memory, all before `end`. Streams that follow the tip need no read.
+    /// Returns the cached blocks in `first..end`, so that streams following the tip need no disk read.
     fn recent(&self, _first: BlockNumber, _end: BlockNumber) -> Vec<SealedBlock> {
         Vec::new()
     }
 
-    /// Reads blocks from `first` on, at least one and all before `end`, without blocking the calling thread.
+    /// Reads at least one block of `first..end`, starting at `first`, without blocking the calling thread.
     fn read(
         &self,
         first: BlockNumber,
         end: BlockNumber,
     ) -> BoxFuture<'static, Result<Vec<SealedBlock>, ReadError>>;
 
-    /// Blocks from `first` on, which is pruned, all before `end`; none if no archive has it.
+    /// Reads pruned blocks of `first..end` from an archive. The result is empty if no archive has `first`.
     fn archived(&self, _first: BlockNumber, _end: BlockNumber) -> BoxFuture<'static, Vec<SealedBlock>> {
         async { Vec::new() }.boxed()
     }
 
-    /// Waits until block `number`, which cannot be read, was replaced by that of another orderer.
+    /// Waits until the unreadable block `number` has been replaced with a copy from another orderer.
     fn repaired(&self, _number: BlockNumber) -> BoxFuture<'static, Result<(), Arc<RepairError>>> {
         async { Err(RepairError::NoOthers.into()) }.boxed()
     }

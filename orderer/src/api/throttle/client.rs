@@ -10,12 +10,12 @@ use super::shares::Key;
 pub struct Client {
     /// Hash of its subject key identifier, or else of its public key.
     pub key: Key,
-    /// Hash of its authority's key identifier, or else of the issuer's name.
+    /// Hash of the authority key identifier, or of the issuer name if there is none.
     pub organisation: Key,
 }
 
 impl Client {
-    /// The client with this certificate (DER); none if it cannot be read.
+    /// Identifies the client from its DER certificate. Returns `None` if parsing fails.
     pub fn of_certificate(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let mut subject = certificate.public_key().raw;
@@ -42,7 +42,7 @@ mod tests {
     use crate::tls::testing::Authority;
 
     #[test]
-    fn a_certificate_renewed_for_another_key_is_another_client_of_the_same_organisation() {
+    fn rekeyed_certificate_is_new_client_in_same_organisation() {
         let (one, other) = (Authority::new("one"), Authority::new("other"));
         let of =
             |authority: &Authority| Client::of_certificate(&authority.issue("c").der()).expect("a client");

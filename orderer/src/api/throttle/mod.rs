@@ -5,11 +5,11 @@
 //! stream: batch received ─> Throttle::pace ─> shares of the client, of its organisation ─> sleep ─> the checks
 //! ```
 //!
-//! Each node accepts `Rate` envelopes a second of all Broadcast clients together. Active clients have equal shares of it,
-//! and so have their organisations; an envelope takes from both. Above its share a client waits, by flow control; nothing
-//! is refused. A client without a certificate is not limited.
+//! Each node accepts `Rate` envelopes per second across all Broadcast clients. The rate is divided equally among active
+//! clients, and among their organisations; an envelope is charged to both shares. A client that exceeds its share is
+//! delayed by flow control, never rejected. Clients without a certificate are not limited.
 //!
-//! The reference refills a share once a second; here it refills evenly. An unused share is kept for a second in both.
+//! Fabric refills a share once per second; Ordain refills it continuously. Both allow a burst of one second.
 //!
 //! | module | holds |
 //! |---|---|
@@ -29,7 +29,7 @@ use crate::metrics::Counter;
 pub use client::Client;
 use shares::Shares;
 
-/// Most envelopes of a limited stream in one batch: their answers come together.
+/// Maximum batch size on a throttled stream. The responses to a batch are sent together.
 pub const BATCH_COUNT_MAX: usize = 16;
 
 /// Limits the clients of a node. Clones share it.
@@ -70,7 +70,7 @@ impl Throttle {
         }
     }
 
-    /// Takes `count` out of both shares; returns how long they are overdrawn.
+    /// Charges `count` to both shares and returns the required delay.
     fn take(&self, client: &Client, count: usize, now: Instant) -> Duration {
         let mut state = self.0.state.lock();
         let of_client = state.clients.take(client.key, count, now);
@@ -98,7 +98,7 @@ mod tests {
         Throttle::new(settings, Counter::default())
     }
 
-    /// Envelopes a second that each client gets through, if all send as fast as they may for 20 s.
+    /// Returns each client's throughput in envelopes per second when all send at full speed for 20 s.
     fn rates(rate: u64, clients: &[Client]) -> Vec<f64> {
         let (throttle, begin) = (throttle(rate), Instant::now());
         let end = begin + Duration::from_secs(20);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_share_the_rate_and_so_do_organisations() {
+    fn rate_is_shared_among_clients_and_organisations() {
         for (clients, shares) in [
             (vec![client(1, 1)], vec![1.0]),
             (vec![client(1, 1), client(2, 2)], vec![0.5, 0.5]),
@@ -126,8 +126,8 @@ mod tests {
                 vec![client(1, 1), client(2, 1), client(3, 1), client(4, 1)],
                 vec![0.25; 4],
             ),
-            // The organisation of the first two has half of the rate, so they have no more than that; the third has
-            // its share among three clients, as in the reference.
+            // The first two clients split their organisation's half of the rate. The third is limited to its client
+            // share of one third, as in Fabric.
             (
                 vec![client(1, 1), client(2, 1), client(3, 2)],
                 vec![0.25, 0.25, 0.333],
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_of_one_certificate_share_what_it_has() {
+    fn streams_with_one_certificate_share_its_rate() {
         let (throttle, begin) = (throttle(500), Instant::now());
         let one = client(1, 1);
         let waits: Vec<Duration> = (0..550).map(|_| throttle.take(&one, 1, begin)).collect();

@@ -1,7 +1,7 @@
 //! Equal shares of a rate among active clients. Pure: the time is an argument.
 //!
-//! A share refills evenly and may be overdrawn; its client then waits until it is refilled. So the streams of one client
-//! are served in the order in which they came.
+//! A share refills continuously and may be overdrawn, in which case the client waits for the refill. The streams of one
+//! client are therefore served in arrival order.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -11,20 +11,21 @@ use crate::config::Throttling;
 /// Identifies a client: a hash, so that all certificates cost the same memory.
 pub type Key = [u8; 32];
 
-/// Most shares. Further clients have one together: if certificates are not verified, one client can make many.
+/// Maximum number of shares. Additional clients use one common share, because a client can create many identities if
+/// certificates are not verified.
 const KNOWN_MAX: usize = 16 * 1024;
 /// The share of all clients beyond [`KNOWN_MAX`].
 const OVERFLOW: Key = [0; 32];
-/// What an unused share grows to, in seconds of the rate.
+/// Burst capacity of an unused share, in seconds of its rate.
 const KEPT_SECONDS: f64 = 1.0;
-/// What a new client has, in seconds of its share.
+/// Initial balance of a new client, in seconds of its rate.
 const FIRST_SECONDS: f64 = 0.1;
 /// How often inactive clients are removed.
 const PRUNE_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 struct Share {
-    /// Envelopes; below 0: overdrawn.
+    /// Balance in envelopes; negative if overdrawn.
     left: f64,
     /// When `left` was computed.
     at: Instant,
@@ -40,8 +41,8 @@ pub struct Shares {
 }
 
 impl Shares {
-    /// No client is active at first.
-    #[expect(clippy::cast_precision_loss, reason = "rates are far below the loss")]
+    /// Creates an empty set of shares.
+    #[expect(clippy::cast_precision_loss, reason = "rates are far below 2^53")]
     pub fn new(settings: Throttling) -> Self {
         Self {
             rate: settings.rate as f64,
@@ -51,8 +52,8 @@ impl Shares {
         }
     }
 
-    /// Takes `count` out of the share of `key`; returns how long it is overdrawn.
-    #[expect(clippy::cast_precision_loss, reason = "batches are far below the loss")]
+    /// Charges `count` to the share of `key` and returns the required delay.
+    #[expect(clippy::cast_precision_loss, reason = "batch sizes are far below 2^53")]
     pub fn take(&mut self, key: Key, count: usize, now: Instant) -> Duration {
         self.prune(now);
         let is_full = self.known.len() >= KNOWN_MAX && !self.known.contains_key(&key);
@@ -64,7 +65,7 @@ impl Shares {
             at: now,
         });
         let filled = share.left + each * now.saturating_duration_since(share.at).as_secs_f64();
-        // At least one envelope, or a low rate would delay every single one.
+        // Allow a burst of at least one envelope; otherwise a low rate would delay every envelope.
         share.left = filled.min((each * KEPT_SECONDS).max(1.0)) - count as f64;
         share.at = now.max(share.at);
         if share.left >= 0.0 {
@@ -75,7 +76,7 @@ impl Shares {
     }
 
     /// The rate of one of `count` clients.
-    #[expect(clippy::cast_precision_loss, reason = "counts are far below the loss")]
+    #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
     fn each(&self, count: usize) -> f64 {
         self.rate / count as f64
     }
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_below_its_share() {
+    fn client_below_its_share_is_not_delayed() {
         let (mut shares, begin) = (shares(100), Instant::now());
         for number in 0..1000 {
             let now = begin + milliseconds(11) * number;
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn above_its_share_somebody_waits_until_it_is_filled_up() {
+    fn client_above_its_share_waits_for_refill() {
         let (mut shares, begin) = (shares(20), Instant::now());
         let mut now = begin;
         for _ in 0..100 {
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unused_share_is_kept_for_a_second_and_no_longer() {
+    fn burst_is_limited_to_one_second() {
         let (mut shares, begin) = (shares(100), Instant::now());
         shares.take(key(1), 1, begin);
         let now = begin + Duration::from_secs(4);
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_inactive_lose_their_share_to_the_others() {
+    fn shares_of_inactive_clients_are_redistributed() {
         let (mut shares, begin) = (shares(100), Instant::now());
         for number in 1..=4 {
             shares.take(key(number), 1, begin);
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn one_who_owes_is_not_forgotten() {
+    fn overdrawn_client_is_not_pruned() {
         let (mut shares, begin) = (shares(10), Instant::now());
         let wait = shares.take(key(1), 101, begin);
         assert_eq!(wait, Duration::from_secs(10));

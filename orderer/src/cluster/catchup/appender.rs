@@ -1,4 +1,4 @@
-//! The seam to a channel's ledger, for fetched blocks.
+//! Interface for appending fetched blocks to a channel's ledger.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use ledger::ReadError;
 use protos::block::Hash;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
-/// Appends verified blocks of other orderers to one channel.
+/// Appends verified blocks from other orderers to one channel.
 ///
 /// Called by one task at a time. The channel writes no blocks itself meanwhile: a chain writes nothing while it catches
 /// up, and a follower has no chain.
@@ -19,28 +19,27 @@ pub trait Appender: Send + Sync {
     /// The end of the chain, including blocks that are not durable yet.
     fn tip(&self) -> Tip;
 
-    /// The config in force after the newest *durable* block; none for an empty ledger.
+    /// The config as of the newest *durable* block, or `None` for an empty ledger.
     fn bundle(&self) -> Option<Arc<Bundle>>;
 
-    /// The block that has brought the config in force.
+    /// Returns the number of the current config block.
     ///
     /// # Errors
-    /// The ledger cannot be read, so nothing may be appended.
+    /// Returns an error if the ledger cannot be read. No block may be appended in that case.
     fn config_block(&self) -> Result<BlockNumber, WriteError>;
 
-    /// A durable block; none above the tip, or if it is pruned.
+    /// Reads a durable block. Returns `None` if it is pruned or above the tip.
     fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ReadError>;
 
-    /// Appends `block` with the bytes it came with: metadata and signatures stay those of its source
-    /// (`docs/spec/rules.md` §2). The block is taken *when called*; the future only reports, and is ready when the
-    /// block survives a crash.
+    /// Appends `block` byte for byte, preserving the source's metadata and signatures (`docs/spec/rules.md` §2). The
+    /// block is submitted *during the call*; the future only reports the result, once the block is durable.
     ///
-    /// It was checked to be the next one: number, link, data hash, signatures. `config` is there exactly for a
-    /// config block: what it brings into force, checked against the config before it; ready means then that this
-    /// config is in force, so that [`bundle`](Self::bundle) answers it.
+    /// The caller has verified the number, previous hash, data hash and signatures. `config` is set only for a config
+    /// block and holds the new config, validated against the previous one. When the future completes,
+    /// [`bundle`](Self::bundle) returns that config.
     ///
     /// # Errors
-    /// The ledger takes no more blocks. A full disk is waited out and no error.
+    /// Returns an error if the ledger no longer accepts blocks. If the disk is full, waits for free space instead.
     fn append(
         &self,
         block: SealedBlock,

@@ -23,7 +23,7 @@ use super::puller::Puller;
 use super::{Appender, fork, report};
 use crate::cluster::TlsKey;
 
-/// The other orderers of one channel, by its config in force.
+/// The other orderers of one channel, according to its current config.
 pub struct ChannelSource {
     puller: Arc<Puller>,
     appender: Arc<dyn Appender>,
@@ -204,7 +204,7 @@ async fn height_of(consenter: &Member, link: Option<&Link>, time: Duration) -> O
     within(time, asked).await.ok().flatten()
 }
 
-/// Hash of block 1 of one source, whose signatures are valid under `bundle`, the genesis config.
+/// Returns the hash of a source's block 1, after verifying its signatures against the genesis config `bundle`.
 async fn first_block(link: &Link, bundle: &Bundle) -> Result<Hash, SourceError> {
     let found = link.block(BlockNumber(1)).await?;
     let block = found.decode().map_err(SourceError::bad_block)?;
@@ -221,7 +221,7 @@ fn number(block: &Block) -> u64 {
     block.header.as_ref().map_or(0, |header| header.number)
 }
 
-/// The newest config block of one source, whose signatures are valid under `bundle`.
+/// Returns a source's newest config block, after verifying its signatures against `bundle`.
 async fn newest_config(link: &Link, bundle: &Bundle) -> Result<Block, SourceError> {
     let newest = link.newest().await?.decode().map_err(SourceError::bad_block)?;
     let place = last_config(&newest).map_err(SourceError::bad_block)?;
@@ -239,7 +239,7 @@ async fn newest_config(link: &Link, bundle: &Bundle) -> Result<Block, SourceErro
     let config = ConfigBlock::read(&block).map_err(SourceError::bad_block)?;
     if config.channel_id != *bundle.channel_id() {
         return Err(SourceError::bad_block(format!(
-            "block {place} is of channel {}",
+            "block {place} belongs to channel {}",
             config.channel_id
         )));
     }

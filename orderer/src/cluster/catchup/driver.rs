@@ -1,12 +1,12 @@
-//! Carries out a [`Plan`]: requests to sources, verification on blocking threads, appends in order.
+//! Executes a [`Plan`]: sends requests to sources, verifies blocks on blocking threads and appends them in order.
 //!
 //! ```text
 //! sources ──Read──> plan ──Verify──> blocking thread ──> Appender ──durable──> plan
 //!                                                           └ config in force ──> watcher ──> verified ──> plan
 //! ```
 //!
-//! Nothing behind a config block is verified before that config is in force and the [`Watcher`] has seen it.
-//! Dropping the future of [`drive`] stops it between two blocks.
+//! Blocks after a config block are not verified until that config is active and the [`Watcher`] has been notified.
+//! Dropping the future of [`drive`] stops the fetch between two blocks.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use super::verifier::requires_quorum;
 use super::verifier::{Anchor, Verdict, VerifiedBlock, Verifier};
 use super::{Appender, fork, migration, report};
 
-/// Most log lines about fetched blocks in a second.
+/// Maximum number of log lines per second about fetched blocks.
 const BLOCKS_SAID_MAX: u32 = 5;
 /// How often a fetch under Raft asks all sources whether the channel has migrated to BFT.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
@@ -43,25 +43,25 @@ pub struct Job {
     /// The channel's ledger, with at least its genesis block.
     pub appender: Arc<dyn Appender>,
     pub goal: Goal,
-    /// The sources; none: those in the config in force, as it changes.
+    /// Fixed sources, or `None` to follow the current config.
     pub endpoints: Option<Vec<Endpoint>>,
-    /// A block whose header is known to be right.
+    /// A block with a trusted header.
     pub anchor: Option<Anchor>,
     /// The config at the anchor, or a later one, requires a signature quorum.
     pub has_quorum: bool,
 }
 
 pub trait Watcher: Send {
-    /// Block `number` is durable and brought `config` into force. False ends the fetch.
+    /// Called when config block `number` is durable and `config` is active. Return false to stop the fetch.
     fn config_in_force(&mut self, number: BlockNumber, config: &Arc<Bundle>) -> bool;
 
-    /// Why no blocks come; none once they do.
+    /// Reports why no blocks are arriving, or `None` once they are.
     fn trouble(&mut self, trouble: Option<String>);
 
     /// The highest height that a source has reported.
     fn height_known(&mut self, _height: Height) {}
 
-    /// Ready when the fetch is to end before its goal.
+    /// Completes when the fetch should stop before reaching its goal.
     fn enough(&mut self) -> BoxFuture<'_, ()> {
         futures::future::pending().boxed()
     }
@@ -77,8 +77,8 @@ impl Watcher for NoWatcher {
     fn trouble(&mut self, _trouble: Option<String>) {}
 }
 
-/// Fetches until the goal is reached and everything is durable, or the watcher ends it. Without a config in force nothing
-/// could be verified: then it waits for ever.
+/// Fetches until the goal is reached and all blocks are durable, or the watcher stops the fetch. Never completes if the
+/// ledger has no config to verify blocks against.
 ///
 /// # Errors
 /// The ledger failed.
@@ -130,15 +130,15 @@ struct Driver {
     plan: Plan,
     slots: Vec<Slot>,
     steps: FuturesUnordered<Step>,
-    /// Taken while it verifies.
+    /// `None` while a verification is running.
     verifier: Option<Verifier>,
     verifying: Option<BoxFuture<'static, (Verifier, Verdict)>>,
     /// When to ask the sources again whether the channel has migrated to BFT.
     discovery_due: Instant,
     writes: FuturesOrdered<BoxFuture<'static, WrittenBlock>>,
-    /// A verdict that ends with a config block; reported to the plan once that config is in force.
+    /// A verdict that ends with a config block. It is reported to the plan once that config is active.
     held: Option<(usize, Option<String>)>,
-    /// Whether a source has another history.
+    /// The running check for a fork between a source and this node.
     comparing: Option<BoxFuture<'static, Option<Fork>>>,
 }
 
@@ -168,7 +168,7 @@ impl Driver {
     fn take_sources(&mut self, bundle: &Bundle) {
         let fixed = self.job.endpoints.clone();
         let mut wanted = fixed.unwrap_or_else(|| self.job.puller.sources(bundle));
-        // Each node begins at another source, so that not all follow the same one.
+        // Start at a random source to spread the load.
         let turn = if wanted.is_empty() {
             0
         } else {
@@ -229,7 +229,7 @@ impl Driver {
         }
     }
 
-    /// Fetches nothing more, and waits until what the ledger has taken is durable.
+    /// Stops fetching and waits until all submitted blocks are durable.
     async fn finish(mut self) -> Result<(), WriteError> {
         while let Some(written) = self.writes.next().await {
             written.result?;
@@ -259,7 +259,7 @@ impl Driver {
         }
     }
 
-    /// Why no blocks come, for operators; none while any source works.
+    /// Explains to operators why no blocks are arriving. Returns `None` if any source works.
     fn trouble(&self) -> Option<String> {
         let mut texts = Vec::new();
         for (trouble, slot) in self.plan.troubles().zip(&self.slots) {
@@ -272,7 +272,10 @@ impl Driver {
         if texts.is_empty() {
             return Some("the channel's config lists no other orderer".to_owned());
         }
-        Some(format!("no orderer gives blocks: {}", texts.join("; ")))
+        Some(format!(
+            "cannot fetch blocks from any orderer: {}",
+            texts.join("; ")
+        ))
     }
 
     fn probe(&mut self, id: SourceId) {
@@ -293,7 +296,7 @@ impl Driver {
         self.slots.iter().map(|slot| Arc::clone(&slot.link)).collect()
     }
 
-    /// One at a time.
+    /// Starts a fork search unless one is already running.
     fn find_fork(&mut self, id: SourceId) {
         let (link, ledger) = (Arc::clone(&self.slots[id.0].link), Arc::clone(&self.job.appender));
         let (sources, limits) = (self.links(), self.job.puller.limits());
@@ -337,7 +340,7 @@ impl Driver {
         self.verifying = Some(verify(verifier, run, self.links(), limits, discovers).boxed());
     }
 
-    /// Gives valid blocks to the ledger, and reports to the plan unless a config must come into force first.
+    /// Submits valid blocks to the ledger and reports to the plan, unless a new config must be activated first.
     fn judged(&mut self, (verifier, verdict): (Verifier, Verdict)) {
         self.verifier = Some(verifier);
         let good = verdict.good.len();

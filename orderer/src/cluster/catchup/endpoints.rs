@@ -1,8 +1,8 @@
-//! Addresses of a channel's orderers, with the authorities that their certificates are verified by.
+//! Addresses of a channel's orderers, with the CAs that verify their certificates.
 //!
-//! By `docs/spec/behaviour.md` §6.4 these are the endpoints of each orderer organisation with its TLS authorities, or
-//! if no organisation has any, the channel-wide addresses with all authorities. The addresses of the consenters are
-//! added: in some networks orderers cannot reach those for clients.
+//! Following `docs/spec/behaviour.md` §6.4, these are the endpoints of each orderer organisation with its TLS CAs or,
+//! if no organisation has endpoints, the channel-wide addresses with all CAs. Consenter addresses are added because in
+//! some networks orderers cannot reach the client endpoints.
 
 use bytes::Bytes;
 use configtx::Bundle;
@@ -14,7 +14,7 @@ use sdk::Address;
 pub struct Endpoint {
     /// Address of its Deliver service.
     pub address: Address,
-    /// TLS authorities of its organisation, in DER.
+    /// DER-encoded TLS CA certificates of the orderer's organisation.
     pub authorities: Vec<Bytes>,
 }
 
@@ -47,7 +47,7 @@ pub fn sources(config: &Bundle, consenters: &ConsenterTable) -> Vec<Endpoint> {
     found
 }
 
-/// Where other consenters reach `member`, with the authorities of all organisations; none if its address is invalid.
+/// Returns the cluster endpoint of `member` with the CAs of all organisations, or `None` if its address is invalid.
 pub fn endpoint_of(member: &Member, config: &Bundle) -> Option<Endpoint> {
     Some(Endpoint {
         address: member.address().parse().ok()?,
@@ -58,7 +58,7 @@ pub fn endpoint_of(member: &Member, config: &Bundle) -> Option<Endpoint> {
 fn add(found: &mut Vec<Endpoint>, addresses: &[String], authorities: &[Bytes]) {
     for text in addresses {
         let Ok(address) = text.parse::<Address>() else {
-            tracing::warn!("an orderer endpoint of the channel is no address: {text:?}");
+            tracing::warn!("ignoring an invalid orderer endpoint in the channel config: {text:?}");
             continue;
         };
         if found.iter().all(|known| known.address != address) {
@@ -74,7 +74,7 @@ mod tests {
     use crate::testing::Genesis;
 
     #[test]
-    fn endpoints_of_organisations_come_with_their_authorities() {
+    fn organisation_endpoints_include_their_cas() {
         let config = Bundle::from_block(&Genesis::solo("ch").block()).unwrap();
         let found = endpoints(&config);
         assert!(!found.is_empty());

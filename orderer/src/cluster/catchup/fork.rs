@@ -1,5 +1,5 @@
-//! Whether another orderer has another history of a channel. Its word proves nothing: two blocks of one number do, both
-//! with the signatures that the channel's config wants. Once the channel is of type BFT, those must be the signatures of a quorum.
+//! Detects a fork between this node and another orderer. The proof is two different blocks with the same number, both
+//! signed as the channel config requires. Once the channel uses BFT, they must be signed by a quorum.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use super::plan::{Limits, SourceError};
 use super::{Appender, migration};
 use crate::cause::cause;
 
-/// Finds the first block that differs, with a number of questions that grows as the number of digits of the height, and
-/// proves that it does. None where the chains are one, or nothing is proved. `sources` are all orderers of the channel.
+/// Finds the first differing block by binary search and proves the fork. Returns `None` if the chains match or no fork
+/// can be proved. `sources` are all orderers of the channel.
 pub(super) async fn find(
     link: &Link,
     ledger: &dyn Appender,
@@ -33,7 +33,7 @@ pub(super) async fn find(
     };
     let (theirs, ours) = (search.newest().await?, ledger.tip().height.tip());
     let last = ours.unwrap_or_default().min(theirs);
-    // With another genesis block it is another channel of this name.
+    // A different genesis block means a different channel with the same name.
     if !search.differs(last).await? || search.differs(BlockNumber::GENESIS).await? {
         return Ok(None);
     }
@@ -62,14 +62,14 @@ impl Search<'_> {
         Ok(newest.number())
     }
 
-    /// What the other one says; compared by headers alone.
+    /// Compares the remote header, unverified, with the local one.
     async fn differs(&self, number: BlockNumber) -> Result<bool, SourceError> {
         let theirs = self.asked(self.link.header(number)).await?;
         Ok(theirs.hash() != self.own(number)?.hash())
     }
 
     async fn prove(&self, number: BlockNumber) -> Result<Option<Fork>, SourceError> {
-        // Nobody signs a genesis block.
+        // Genesis blocks are unsigned.
         let Some(before) = number.0.checked_sub(1).map(BlockNumber) else {
             return Ok(None);
         };
@@ -82,7 +82,8 @@ impl Search<'_> {
             verify_content(&block).map_err(SourceError::bad_block)?;
             verify_signatures(&block, &config).map_err(SourceError::bad_block)?;
         }
-        // Signatures do not name the channel: only the link tells the block from one that the same consenters signed for another.
+        // Signatures do not cover the channel ID. Only the previous hash distinguishes this block from a block that the
+        // same consenters signed for another channel.
         let is_sibling = theirs.number() == number && theirs.previous_hash() == ours.previous_hash();
         let is_fork = is_sibling && theirs.hash() != ours.hash();
         let is_proven =
@@ -95,7 +96,7 @@ impl Search<'_> {
         }))
     }
 
-    /// Whether the channel requires a signature quorum by now, in this ledger or in that of any source.
+    /// Returns whether the channel now requires a signature quorum, according to the local ledger or any source.
     async fn has_migrated(&self) -> Result<bool, SourceError> {
         let bundle = self
             .ledger
@@ -125,7 +126,7 @@ fn decode(block: &SealedBlock) -> Result<Block, SourceError> {
     block.decode().map_err(SourceError::bad_block)
 }
 
-/// Of this node's own ledger: nothing is proved, and whoever needs the block says what is wrong.
+/// Wraps a local ledger error. The fork stays unproved, and the component that needs the block reports the cause.
 fn unreadable(error: &dyn std::fmt::Display) -> SourceError {
-    SourceError::Broken(cause(format!("cannot compare: {error}")))
+    SourceError::Broken(cause(format!("cannot compare the chains: {error}")))
 }

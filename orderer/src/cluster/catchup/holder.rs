@@ -1,4 +1,4 @@
-//! Finds other orderers that serve some blocks, before this node deletes them.
+//! Finds other orderers that serve a range of blocks before this node deletes it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,24 +13,25 @@ use super::link::{Link, next, within};
 use super::plan::SourceError;
 use super::puller::Puller;
 
-/// Blocks in a row.
+/// A range of consecutive blocks.
 #[derive(Debug)]
 pub struct BlockRange {
-    /// Names the channel and its orderers.
+    /// Identifies the channel and its orderers.
     pub config: Arc<Bundle>,
     pub first: BlockNumber,
-    /// The last one, and the hash of its header.
+    /// Number and header hash of the last block.
     pub last: (BlockNumber, Hash),
 }
 
-/// The addresses of orderers that serve the blocks: one, or under BFT more than may be faulty. None if there are too few.
+/// Returns the addresses of orderers that serve the blocks: one, or f + 1 under BFT. Returns `None` if there are too
+/// few.
 pub async fn find(puller: Arc<Puller>, wanted: BlockRange) -> Option<String> {
     let config = &wanted.config;
     if !Requirements::for_config(config).signature_quorum {
         return find_among(&puller, puller.sources(config), &wanted, 1).await;
     }
     let needed = bft::faulty_max(config.orderer().consenters.len()) + 1;
-    // The two lists are counted apart, since one node may be in both with different addresses and certificates.
+    // The two lists are counted separately, since one node may be in both with different addresses and certificates.
     if let Some(found) = find_among(&puller, endpoints(config), &wanted, needed).await {
         return Some(found);
     }
@@ -39,7 +40,8 @@ pub async fn find(puller: Arc<Puller>, wanted: BlockRange) -> Option<String> {
     find_among(&puller, members.collect(), &wanted, needed).await
 }
 
-/// The first `needed` orderers that send all headers. Each header is requested: an orderer that has pruned them still has some.
+/// Returns the first `needed` orderers that send all headers. Every header is requested because an orderer that has
+/// pruned the range still retains some of them.
 async fn find_among(
     puller: &Arc<Puller>,
     candidates: Vec<Endpoint>,

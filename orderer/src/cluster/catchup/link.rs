@@ -1,4 +1,4 @@
-//! Requests to one source, and the meaning of its answers.
+//! Sends requests to one source and interprets its responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Connects with the first request.
+    /// Creates a link that connects on first use.
     pub fn new(puller: Arc<Puller>, endpoint: Endpoint, channel: ChannelId) -> Self {
         Self {
             puller,
@@ -49,7 +49,7 @@ impl Link {
         &self.channel
     }
 
-    /// For the requests of [`sdk::history`].
+    /// Returns a reader for [`sdk::history`] requests.
     pub async fn reader(&self) -> Result<BlockReader, SourceError> {
         let connection = self.own_connection().await?;
         Ok(BlockReader::new(
@@ -59,7 +59,7 @@ impl Link {
         ))
     }
 
-    /// Asks for the newest header and takes its number. Not verified.
+    /// Returns the source's unverified height, derived from its newest header.
     pub async fn height(&self) -> Result<Height, SourceError> {
         self.newest().await.map(|newest| newest.height())
     }
@@ -85,12 +85,12 @@ impl Link {
         self.only(seek).await
     }
 
-    /// How long a source may take for an answer.
+    /// Response timeout for a source.
     pub fn pull_timeout(&self) -> Duration {
         self.puller.limits().pull_timeout
     }
 
-    /// Block `number`, its data left out where the source knows how to. Not verified.
+    /// Fetches block `number`, without its data if the source supports that. The block is not verified.
     pub async fn header(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {
         let seek = Seek {
             headers_only: true,
@@ -104,7 +104,7 @@ impl Link {
         self.only(one(Position::Number(number))).await
     }
 
-    /// Opens a stream of the blocks from `first` to `last`, which must exist; without `last`, of all from `first` on.
+    /// Opens a stream of blocks `first` to `last`, which must exist. Without `last`, the stream follows the channel.
     pub async fn open(
         &self,
         first: BlockNumber,
@@ -129,7 +129,7 @@ impl Link {
         Ok(self.stream(&connection, seek))
     }
 
-    /// Opens a stream of the blocks from `first` to `last`, their data left out where the source knows how to.
+    /// Opens a stream of blocks `first` to `last`, without their data if the source supports that.
     pub async fn headers(&self, first: BlockNumber, last: BlockNumber) -> Result<DeliverStream, SourceError> {
         let seek = Seek {
             headers_only: true,
@@ -139,7 +139,7 @@ impl Link {
         Ok(self.stream(&self.own_connection().await?, seek))
     }
 
-    /// Uses new connections from now on.
+    /// Discards the cached connections.
     pub fn reset(&self) {
         *self.own.lock() = None;
         self.puller.forget_shared(&self.endpoint);
@@ -172,11 +172,12 @@ impl Link {
         let connection = self.puller.connect_shared(&self.endpoint).await?;
         let mut stream = self.stream(&connection, seek);
         let block = next(&mut stream).await?;
-        block.ok_or_else(|| SourceError::Broken(cause("it ended the stream without a block")))
+        block
+            .ok_or_else(|| SourceError::Broken(cause("the source closed the stream without sending a block")))
     }
 }
 
-/// Waits for `work`, and reports a stall after `time`.
+/// Awaits `asked`, and reports a stall after `time`.
 pub async fn within<T>(
     time: Duration,
     asked: impl Future<Output = Result<T, SourceError>>,

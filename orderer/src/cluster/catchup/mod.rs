@@ -10,20 +10,21 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`plan`] | which source sends which blocks, and which one pauses; pure |
+//! | [`plan`] | assigns block ranges to sources, with backoff; pure |
 //! | [`verifier`] | verifies a block against the chain so far; pure |
-//! | [`driver`] | carries out a plan |
+//! | [`driver`] | executes a plan |
 //! | [`link`] | requests to one source |
 //! | [`puller`] | connections, TLS and identity |
 //! | [`endpoints`] | the orderers that a config lists |
 //! | [`channel_source`] | [`consensus::BlockSource`] |
-//! | `fork` | proof that another orderer has another history |
+//! | `fork` | detects and proves forks |
 //! | `migration` | proof for blocks from before a migration to BFT |
-//! | [`holder`] | who else has blocks that this node wants to prune |
-//! | [`appender`] | [`Appender`]: the seam to the channel's ledger |
+//! | [`holder`] | finds other copies of blocks before pruning |
+//! | [`appender`] | [`Appender`]: the interface to the channel's ledger |
 //! | `report` | log lines about sources |
 //!
-//! Source: `docs/spec/behaviour.md` §6.4; blocks come from several sources at once, and no source is given up (§12).
+//! See `docs/spec/behaviour.md` §6.4. Blocks are fetched from several sources in parallel, and no source is abandoned
+//! permanently (§12).
 
 pub mod appender;
 pub mod channel_source;
@@ -46,5 +47,5 @@ pub use appender::{Appender, Tip};
 pub use channel_source::ChannelSource;
 pub use puller::Puller;
 
-/// Logger of what is pulled; the name is the one operators know from the reference.
+/// Logger name for block replication, the same as in Fabric.
 pub const LOGGER: &str = "orderer.common.cluster.replication";

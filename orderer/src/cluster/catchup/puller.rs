@@ -29,7 +29,7 @@ const BLOCK_BYTES_MAX: usize = 100 << 20;
 #[derive(Debug)]
 pub struct Puller {
     identity: Arc<SigningIdentity>,
-    /// None: plain text.
+    /// `None` for plaintext.
     tls: Option<PullTls>,
     /// Reads the consenters of a config.
     consenters: Arc<ConsenterTable>,
@@ -43,16 +43,15 @@ pub struct Puller {
 struct PullTls {
     shown: Arc<OwnPair>,
     own: OwnPairs,
-    /// Files of authorities that are trusted beside those of the channel.
+    /// CA files trusted in addition to the channel's CAs.
     root_cas: Vec<PathBuf>,
-    /// Their content.
+    /// The certificates loaded from `root_cas`.
     trusted: ArcSwap<Vec<CertificateDer<'static>>>,
     shift: Duration,
 }
 
 impl Puller {
-    /// Reads the files of authorities. Uses plain text without `General.TLS` and without a client certificate for the
-    /// cluster.
+    /// Loads the CA files. Uses plaintext if neither `General.TLS` nor a cluster client certificate is configured.
     pub fn load(general: &General, own: &OwnPairs, identity: Arc<SigningIdentity>) -> Result<Self, TlsError> {
         let replication = &general.cluster.replication;
         let limits = Limits {
@@ -79,7 +78,7 @@ impl Puller {
         Ok(())
     }
 
-    /// Replaces all shared connections with their next use.
+    /// Drops all shared connections; they are re-established on next use.
     pub fn reconnect(&self) {
         self.shared.lock().clear();
     }
@@ -100,7 +99,7 @@ impl Puller {
         Self { consenters, ..self }
     }
 
-    /// All sources of the channel's blocks, by `config`.
+    /// Returns all block sources listed in `config`.
     pub fn sources(&self, config: &Bundle) -> Vec<Endpoint> {
         endpoints::sources(config, &self.consenters)
     }
@@ -151,13 +150,13 @@ impl Puller {
         Ok(connection)
     }
 
-    /// Replaces a broken shared connection with the next use.
+    /// Drops a broken shared connection; it is re-established on next use.
     pub(super) fn forget_shared(&self, endpoint: &Endpoint) {
         self.shared.lock().remove(&key(endpoint));
     }
 }
 
-/// Address and authorities: channels may have different ones for one address.
+/// Builds a cache key from the address and CAs, since channels may trust different CAs for one address.
 fn key(endpoint: &Endpoint) -> String {
     let mut authorities = protos::hash::Sha256::default();
     for der in &endpoint.authorities {

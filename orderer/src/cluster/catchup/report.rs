@@ -9,7 +9,7 @@ use sdk::Address;
 use super::LOGGER;
 use super::plan::SourceError;
 
-/// Logs a fetched block; only a few of many a second.
+/// Logs a fetched block, limited to a few lines per second.
 pub(super) fn got(channel: &ChannelId, block: &SealedBlock, limiter: &LogLimiter<()>) {
     if let Some(suppressed) = limiter.admit((), Instant::now()) {
         let (number, kib, more) = (
@@ -21,7 +21,7 @@ pub(super) fn got(channel: &ChannelId, block: &SealedBlock, limiter: &LogLimiter
     }
 }
 
-/// Logs that a source fails or works again. Other sources are asked meanwhile, and this one again.
+/// Logs a source's failure or recovery. A failed source is retried later; other sources are used meanwhile.
 pub(crate) fn log(channel: &ChannelId, source: &Address, trouble: Option<&SourceError>) {
     match trouble {
         None => tracing::info!(target: LOGGER, %channel, "Pulling blocks from {source} again"),
@@ -44,11 +44,11 @@ pub(crate) fn log(channel: &ChannelId, source: &Address, trouble: Option<&Source
         ),
         Some(lie) if lie.is_lie() => tracing::warn!(
             target: LOGGER, %channel,
-            "Not trusting {source} for a while: {lie}"
+            "Temporarily ignoring misbehaving source {source}: {lie}"
         ),
         Some(other) => tracing::info!(
             target: LOGGER, %channel,
-            "Cannot pull blocks from {source}, others are asked: {other}"
+            "Cannot pull blocks from {source}, trying other orderers: {other}"
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! Orderers that serve one signed chain over real Deliver services, some of them badly; and a ledger in memory.
+//! Test orderers, some of them faulty, that serve one signed chain over real Deliver services, and an in-memory ledger.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -62,7 +62,7 @@ impl Chain {
         })
     }
 
-    /// Another history, the same so far.
+    /// Returns an independent copy of the chain so far.
     pub(crate) fn fork(&self) -> Arc<Self> {
         Arc::new(Self {
             blocks: Mutex::new(self.blocks()),
@@ -97,7 +97,7 @@ impl Chain {
         self.heights.send_replace(Height(blocks.len() as u64));
     }
 
-    /// Appends a config block with this batch timeout; answers its number.
+    /// Appends a config block with this batch timeout and returns its number.
     pub(crate) fn reconfigure(&self, timeout: &str) -> BlockNumber {
         let rules = self.rules.load_full();
         let value = BatchTimeout {
@@ -139,13 +139,13 @@ impl Chain {
     }
 }
 
-/// What an orderer does to blocks on their way out.
+/// A fault that an orderer injects into outgoing blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     None,
-    /// Its blocks have another payload than their makers signed, with hashes that fit.
+    /// Replaces the signed payloads and recomputes the hashes.
     Lies,
-    /// It never sends a block from this number on.
+    /// Sends no blocks from this number onwards.
     SilentFrom(u64),
 }
 
@@ -153,7 +153,7 @@ pub(crate) struct TestOrderer {
     pub(crate) address: SocketAddr,
     serving: JoinHandle<()>,
     connections: Arc<Mutex<Vec<JoinHandle<()>>>>,
-    /// Numbers of the blocks it read to send them.
+    /// Numbers of the blocks read for sending.
     sent: Arc<Mutex<BTreeSet<u64>>>,
 }
 
@@ -208,7 +208,7 @@ impl Source for Served {
     }
 }
 
-/// The block with another payload, hashes that fit it, and the signature as it was.
+/// Returns the block with a different payload, matching hashes and the original signature.
 fn forged(block: &SealedBlock) -> SealedBlock {
     let mut forged = block.decode().unwrap();
     let data = forged.data.as_mut().unwrap();
@@ -240,11 +240,11 @@ pub(crate) async fn orderers(blocks: usize, faults: &[Fault]) -> (Arc<Chain>, Ve
     (chain, orderers)
 }
 
-/// Fails a test whose work does not end.
+/// Panics if `work` times out.
 pub(crate) async fn in_time<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_mins(1), work)
         .await
-        .expect("it ends in time")
+        .expect("the operation should finish before the timeout")
 }
 
 impl TestOrderer {
@@ -252,7 +252,7 @@ impl TestOrderer {
         Self::serve_over(listener, chain, fault, None)
     }
 
-    /// Over mutual TLS, where there are settings for it.
+    /// Serves over mutual TLS if TLS settings are given.
     pub(crate) fn serve_over(
         listener: TcpListener,
         chain: &Arc<Chain>,
@@ -294,7 +294,7 @@ impl TestOrderer {
         }
     }
 
-    /// Cuts all connections and listens no more.
+    /// Closes the listener and all connections.
     pub(crate) fn kill(&self) {
         self.serving.abort();
         for connection in self.connections.lock().drain(..) {
@@ -324,7 +324,7 @@ async fn accept(mut incoming: Incoming, deliver: Deliver, connections: Arc<Mutex
     }
 }
 
-/// Keeps blocks in memory, durable at once.
+/// An in-memory ledger whose appends are immediately durable.
 pub(crate) struct MemoryLedger {
     channel: ChannelId,
     kept: Mutex<(Vec<SealedBlock>, Option<Arc<Bundle>>)>,
@@ -338,21 +338,21 @@ impl MemoryLedger {
         })
     }
 
-    /// Has the genesis block of `chain`.
+    /// Creates a ledger with the genesis block of `chain`.
     pub(crate) fn beginning(chain: &Chain) -> Arc<Self> {
         let ledger = Self::empty();
         *ledger.kept.lock() = (vec![chain.genesis()], Some(chain.bundle()));
         ledger
     }
 
-    /// Has all blocks of `chain`.
+    /// Creates a ledger with all blocks of `chain`.
     pub(crate) fn holding(chain: &Chain) -> Arc<Self> {
         let ledger = Self::empty();
         *ledger.kept.lock() = (chain.blocks(), Some(chain.bundle()));
         ledger
     }
 
-    /// Has these blocks, of any channel.
+    /// Creates a ledger with these blocks, from any channel.
     pub(crate) fn with_blocks(blocks: &[SealedBlock]) -> Arc<Self> {
         let mut decoded = blocks.iter().map(|block| block.decode().unwrap());
         let bundle = Bundle::from_block(&decoded.rfind(protos::block::is_config_block).unwrap()).unwrap();
@@ -405,7 +405,7 @@ impl Appender for MemoryLedger {
     }
 }
 
-/// Bounds with short pauses.
+/// Limits with short delays.
 pub(crate) fn limits() -> Limits {
     Limits {
         buffer_bytes: 1 << 20,

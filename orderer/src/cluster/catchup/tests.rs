@@ -28,7 +28,7 @@ use crate::tls::OwnPairs;
 use crate::tls::testing::{Authority, Files, Pair};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_three_sources_one_lies_and_nothing_of_it_gets_in() {
+async fn blocks_from_byzantine_source_are_not_stored() {
     let (chain, orderers) = orderers(800, &[Fault::None, Fault::Lies, Fault::None]).await;
     let ledger = MemoryLedger::beginning(&chain);
     let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
@@ -60,7 +60,7 @@ async fn one_honest_source_is_enough_to_reach_the_newest_block_through_config_bl
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_search_ends_when_it_is_told_to_and_keeps_what_has_come() {
+async fn cancelled_search_keeps_received_blocks() {
     let (chain, _orderers) = orderers(60, &[Fault::None, Fault::SilentFrom(0)]).await;
     let ledger = MemoryLedger::beginning(&chain);
     let settings = Limits {
@@ -75,7 +75,7 @@ async fn a_search_ends_when_it_is_told_to_and_keeps_what_has_come() {
     assert_eq!(ledger.blocks(), chain.blocks());
 }
 
-/// As a consenter, for whoever compares ledgers with it.
+/// Describes the orderer as a consenter, for ledger comparison.
 fn member(orderer: &TestOrderer) -> Member {
     Member {
         id: ConsenterId(1),
@@ -87,7 +87,7 @@ fn member(orderer: &TestOrderer) -> Member {
     }
 }
 
-/// What the others have, and a ledger with a history of its own from block 301 on.
+/// Returns the orderers' chain and a local chain that diverges at block 301.
 async fn forked() -> (Arc<Chain>, Vec<TestOrderer>, Arc<Chain>) {
     let (chain, orderers) = orderers(301, &[Fault::None]).await;
     let own = chain.fork();
@@ -112,7 +112,7 @@ async fn two_signed_blocks_of_one_number_prove_a_fork() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_pulls_blocks_of_another_history_stops_with_both_hashes() {
+async fn pulling_forked_chain_fails_with_both_hashes() {
     let (chain, _orderers, own) = forked().await;
     let ledger = MemoryLedger::holding(&own);
     let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
@@ -126,7 +126,7 @@ async fn whoever_pulls_blocks_of_another_history_stops_with_both_hashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_alone_proves_nothing() {
+async fn unverified_claim_does_not_prove_a_fork() {
     let (chain, orderers) = orderers(60, &[Fault::None, Fault::Lies]).await;
     let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::holding(&chain));
     for orderer in &orderers {
@@ -134,9 +134,9 @@ async fn a_claim_alone_proves_nothing() {
     }
 }
 
-/// It was removed, and made anew while that orderer was away.
+/// The channel was removed and recreated while that orderer was offline.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_channel_of_the_same_name_is_no_fork() {
+async fn older_channel_with_same_name_is_not_a_fork() {
     let (_chain, orderers) = orderers(60, &[Fault::None]).await;
     let own = Chain::new(Vec::new());
     own.grow(20, 10);
@@ -145,7 +145,7 @@ async fn an_older_channel_of_the_same_name_is_no_fork() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_killed_midway_is_done_without() {
+async fn fetch_completes_after_source_is_killed() {
     let (chain, orderers) = orderers(1500, &[Fault::None, Fault::None]).await;
     let ledger = MemoryLedger::beginning(&chain);
     let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
@@ -158,7 +158,7 @@ async fn a_source_killed_midway_is_done_without() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_source_holds_nothing_up_for_long() {
+async fn silent_source_does_not_block_the_fetch() {
     let (chain, _orderers) = orderers(400, &[Fault::SilentFrom(0), Fault::None, Fault::SilentFrom(7)]).await;
     let ledger = MemoryLedger::beginning(&chain);
     let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
@@ -167,7 +167,7 @@ async fn a_silent_source_holds_nothing_up_for_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heights_are_those_of_who_answers() {
+async fn heights_include_only_responding_sources() {
     let (chain, orderers) = orderers(9, &[Fault::None, Fault::None, Fault::None]).await;
     orderers[1].kill();
     let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::beginning(&chain));
@@ -177,7 +177,7 @@ async fn heights_are_those_of_who_answers() {
     assert_eq!(config, chain.genesis().decode().unwrap());
 }
 
-/// A node whose General.TLS, and so its certificate for calls too, is `pair`.
+/// A node that uses `pair` for `General.TLS`, and therefore as its client certificate.
 fn puller_over_tls(files: &Files, pair: &Pair) -> Arc<Puller> {
     let (certificate, key) = (
         files.write("own.crt", &pair.certificate),
@@ -198,7 +198,7 @@ General:
     Arc::new(Puller::load(&config.general, &own, Arc::new(testing::orderer())).unwrap())
 }
 
-/// What a fetch told of troubles.
+/// The errors reported by a fetch.
 #[derive(Default)]
 struct Troubles(Arc<Mutex<Vec<Option<String>>>>);
 
@@ -213,7 +213,7 @@ impl Watcher for Troubles {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn blocks_come_over_mutual_tls_and_a_node_knows_itself_by_its_certificate() {
+async fn mutual_tls_fetch_skips_own_endpoint_by_certificate() {
     let authority = Authority::new("orderers");
     let (theirs, ours) = (authority.issue("theirs"), authority.issue("ours"));
     let files = Files::new(&theirs);
@@ -277,7 +277,7 @@ impl Lines {
 }
 
 #[tokio::test]
-async fn a_node_that_nobody_lets_in_says_so_once_for_each_and_goes_on_asking() {
+async fn forbidden_node_logs_once_per_source_and_retries() {
     let lines = Lines::default();
     let console = Arc::new(Console::new(
         Spec::parse("").unwrap(),

@@ -9,21 +9,21 @@ use protos::block::Hash;
 use protos::{BlockNumber, SealedBlock};
 use sdk::history::{Ancestry, HistoryError};
 
-/// Why a received block is not the next one.
+/// Reason for rejecting a received block.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// It does not follow the chain.
+    /// The block does not extend the chain.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// This node knows another block with this number.
-    #[error("header of block {number} is not that of the join block")]
+    /// The block differs from the trusted block with this number.
+    #[error("header of block {number} does not match the join block")]
     Anchor { number: BlockNumber },
-    /// It has only the signature of one member, and the channel has migrated to BFT without it.
+    /// The block is signed by a single member and is not an ancestor of the migration to BFT.
     #[error(transparent)]
     History(#[from] HistoryError),
 }
 
-/// A block whose header is known to be right.
+/// A block with a trusted header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Anchor {
     pub number: BlockNumber,
@@ -41,9 +41,9 @@ pub struct Verifier {
 
 #[derive(Debug)]
 pub struct VerifiedBlock {
-    /// In the form to store, without the additions of its source.
+    /// The block as it will be stored, without unsigned additions by the source.
     pub block: SealedBlock,
-    /// The config in it.
+    /// The new config, for a config block.
     pub config: Option<Arc<Bundle>>,
     pub received_bytes: usize,
 }
@@ -52,7 +52,7 @@ pub struct VerifiedBlock {
 #[derive(Debug)]
 pub struct Verdict {
     pub good: Vec<VerifiedBlock>,
-    /// The fault of the block after them.
+    /// The error of the first block after the valid blocks.
     pub fault: Option<VerifyError>,
 }
 
@@ -65,7 +65,8 @@ impl Verifier {
         }
     }
 
-    /// Verifies blocks up to the first config block, included, the first invalid one, or the first whose hash must be traced.
+    /// Verifies blocks in order. Stops after a config block, or at a block that is invalid or whose hash must be traced
+    /// first.
     pub fn run(&mut self, blocks: Vec<SealedBlock>) -> Verdict {
         let mut verdict = Verdict {
             good: Vec::with_capacity(blocks.len()),

@@ -13,11 +13,11 @@ use crate::cluster::tls_key::TlsKeyError;
 /// Why blocks were not fetched. A `report` lists the orderers, each with its failure.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    #[error("there is no other orderer to ask")]
+    #[error("there is no other orderer to fetch blocks from")]
     NoOthers,
-    #[error("no orderer gives block 0: {report}")]
+    #[error("cannot fetch block 0 from any orderer: {report}")]
     NoGenesis { report: String },
-    #[error("other orderers have another block 0")]
+    #[error("other orderers have a different block 0")]
     OtherGenesis,
     #[error("{report}")]
     Stalled { report: String },
@@ -26,11 +26,13 @@ pub enum FetchError {
     #[error(transparent)]
     Write(#[from] WriteError),
     #[error(
-        "block {at} is older than the join block {join}{NEXT}name a later block, or join with an earlier config block"
+        "block {at} is older than the join block {join}{NEXT}specify a later block, or join with an earlier \
+         config block"
     )]
     BeforeJoinBlock { at: BlockNumber, join: BlockNumber },
     #[error(
-        "no recent block is proven{report}{NEXT}{next}. If the orderers have other addresses by now, join with the newest config block"
+        "cannot verify any recent block{report}{NEXT}{next}. If the orderers' addresses have changed, join \
+         with the newest config block"
     )]
     Unproven { report: String, next: &'static str },
 }
@@ -51,9 +53,9 @@ pub(super) enum ProofError {
         last: u64,
         source: SourceError,
     },
-    #[error("it sent block {got} for block {due}")]
+    #[error("the orderer sent block {got}, expected block {due}")]
     WrongBlock { due: BlockNumber, got: BlockNumber },
-    #[error("its {blocks} exceed {mebibytes_max} MiB: join without --recent")]
+    #[error("the orderer's {blocks} exceed {mebibytes_max} MiB: join without --recent")]
     TooLarge {
         blocks: &'static str,
         mebibytes_max: usize,
@@ -73,14 +75,14 @@ pub(super) enum ProofError {
     History(#[from] HistoryError),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
-    #[error("its newest block is {newest}, before block {needed}")]
+    #[error("the orderer's newest block is {newest}, but block {needed} is required")]
     Behind {
         newest: BlockNumber,
         needed: BlockNumber,
     },
-    #[error("the join block is not among its config blocks")]
+    #[error("the join block is not among the orderer's config blocks")]
     NoJoinBlock,
-    #[error("its block {number} has hash {}", hex::encode(.hash))]
+    #[error("the orderer's block {number} has hash {}", hex::encode(.hash))]
     OtherHash { number: BlockNumber, hash: Hash },
     #[error("only {agreeing} of {consenters} consenters confirm its block {number} with hash {} ({report})", hex::encode(.hash))]
     NoMajority {
@@ -92,10 +94,10 @@ pub(super) enum ProofError {
     },
     #[error(transparent)]
     Certificate(#[from] TlsKeyError),
-    #[error("its address is not valid")]
+    #[error("the consenter's address is invalid")]
     Address,
-    #[error("it has another block")]
+    #[error("the consenter has a different block")]
     OtherBlock,
-    #[error("it shows another TLS key than the config has")]
+    #[error("the consenter's TLS key does not match the channel config")]
     OtherKey,
 }

@@ -28,7 +28,7 @@ use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, Puller};
 use crate::processor::verify_pool::panic_text;
 
-/// First pause before all sources are asked for block 0 again; it doubles up to the retry timeout.
+/// Initial delay before block 0 is requested again from all sources; it doubles up to the retry timeout.
 const GENESIS_PAUSE_FIRST: Duration = Duration::from_millis(100);
 
 /// The block that a channel is joined with.
@@ -43,7 +43,7 @@ pub struct JoinBlock {
 pub enum JoinBlockError {
     #[error(transparent)]
     Seal(#[from] SealError),
-    /// It has no valid config.
+    /// The block has no valid config.
     #[error(transparent)]
     Bundle(#[from] BundleError),
 }
@@ -70,18 +70,18 @@ impl JoinBlock {
     }
 }
 
-/// What a follower works with.
+/// The parameters of a follower.
 pub struct FollowerSpec {
     pub puller: Arc<Puller>,
     /// The channel's ledger. It may be empty if there is a join block.
     pub appender: Arc<dyn Appender>,
     /// The join block, until the ledger has it.
     pub join: Option<JoinBlock>,
-    /// Asked after each config whether to go on.
+    /// Decides after each config block whether to continue.
     pub host: Arc<dyn Host>,
 }
 
-/// Takes a channel's blocks from other orderers until it is stopped or dropped.
+/// Replicates a channel's blocks from other orderers until stopped or dropped.
 pub struct Follower {
     appender: Arc<dyn Appender>,
     join: Option<BlockNumber>,
@@ -120,7 +120,7 @@ impl Follower {
         follower
     }
 
-    /// Progress, and what keeps it from getting blocks.
+    /// Returns the follower's progress and current error.
     pub fn status(&self) -> FollowerStatus {
         let height = self.appender.tip().height;
         let is_onboarding = self.join.is_some_and(|join| height.0 <= join.0);
@@ -136,13 +136,13 @@ impl Follower {
         }
     }
 
-    /// Stops it; ready when it appends nothing more. May be called again.
+    /// Stops the follower and waits until it appends no more blocks. Idempotent.
     pub async fn stop(&self) {
         self.stop.cancel();
         self.ended().await;
     }
 
-    /// Ready when it has ended.
+    /// Completes when the follower has exited.
     pub fn ended(&self) -> BoxFuture<'static, FollowerEnd> {
         let mut end = self.end.clone();
         async move {
@@ -220,7 +220,7 @@ impl Work {
         Ok(())
     }
 
-    /// Block 0: the join block itself, or what the other orderers have.
+    /// Returns block 0, either the join block itself or fetched from the other orderers.
     async fn genesis(&mut self, join: &JoinBlock) -> Genesis {
         if join.number() == BlockNumber::GENESIS {
             return Genesis {
@@ -254,12 +254,15 @@ impl Work {
                 *self.trouble.lock() = None;
                 return genesis;
             }
-            *self.trouble.lock() = Some(format!("no orderer gives block 0: {}", texts.join("; ")));
+            *self.trouble.lock() = Some(format!(
+                "cannot fetch block 0 from any orderer: {}",
+                texts.join("; ")
+            ));
             backoff.wait().await;
         }
     }
 
-    /// Fetches up to `goal`. With a join block: up to that one, from the orderers that it lists.
+    /// Fetches up to `goal`. If `join` is given, fetches up to the join block from the orderers that it lists.
     async fn fetch(&mut self, goal: Goal, join: Option<&JoinBlock>) -> Result<(), WriteError> {
         let job = Job {
             puller: Arc::clone(&self.following.puller),

@@ -15,25 +15,25 @@ use crate::cluster::catchup::plan::Goal;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, Puller};
 
-/// How long all sources may be in trouble before the fetch ends.
+/// How long all sources may be failing before the fetch is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long no block may come although sources answer.
+/// Timeout for the next block while sources are responsive.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What to fetch.
+/// A range of missing blocks to fetch.
 pub struct Gap {
-    /// Takes the blocks. Its tip is the block before them, or it is empty and block 0 comes first.
+    /// Receives the blocks. Its tip is the block before the gap, or it is empty if the gap starts at block 0.
     pub appender: Arc<dyn Appender>,
-    /// The last one.
+    /// The last missing block.
     pub through: BlockNumber,
-    /// The last one, as the block behind it names it.
+    /// The hash of the last missing block, as recorded in its successor.
     pub anchor: Option<Anchor>,
-    /// Lists the sources: the config in force now.
+    /// The current config, which lists the sources.
     pub config: Arc<Bundle>,
 }
 
-/// Fetches the blocks and verifies them as when catching up. Ends when no source has them.
+/// Fetches the blocks and verifies them as during catch-up. Fails if no source has them.
 pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), FetchError> {
     let appender = Arc::clone(&gap.appender);
     if appender.tip().height == Height::EMPTY {
@@ -58,7 +58,7 @@ pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), FetchError> {
     }
 }
 
-/// Block 0 has no signature. The blocks behind it prove it.
+/// Fetches block 0, which is unsigned and is verified through its successors.
 async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), FetchError> {
     let channel = gap.appender.channel();
     let link = |endpoint| Link::new(Arc::clone(puller), endpoint, channel.clone());
@@ -90,7 +90,7 @@ impl Watcher for TroubleWatcher {
     }
 }
 
-/// Ready when no block has come for a while; why.
+/// Completes with the cause once the fetch has stalled.
 async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Option<String>>) -> FetchError {
     let (mut idle, mut in_trouble) = (Duration::ZERO, Duration::ZERO);
     loop {

@@ -1,8 +1,8 @@
 //! Fetches block 0 for a node that joins with a later block.
 //!
-//! Block 0 has no signature, and its config says who may sign the others. The join block proves it only once all blocks
-//! between are here. So all orderers are asked, and the block that most of them have is taken: a single liar cannot
-//! spoil the ledger.
+//! Block 0 is unsigned, and its config defines who may sign later blocks. The join block verifies it only after all
+//! intermediate blocks have been fetched. All orderers are therefore queried and the most common block is used, so that
+//! a single Byzantine orderer cannot corrupt the ledger.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) struct Genesis {
     pub(super) config: Arc<Bundle>,
 }
 
-/// The answers of one round.
+/// The result of one round of requests.
 #[derive(Debug)]
 pub(super) struct Round {
     /// The block that most orderers have.
@@ -49,7 +49,7 @@ pub(super) async fn ask(links: &[Link], channel: &ChannelId, time: Duration) -> 
         }
     }
     let (chosen, outvoted) = votes.count();
-    let lie = || SourceError::bad_block("its block 0 is not the one that most orderers have");
+    let lie = || SourceError::bad_block("the source's block 0 differs from that of most orderers");
     troubles.extend(outvoted.into_iter().map(|at| (at, lie())));
     Round { chosen, troubles }
 }
@@ -58,17 +58,17 @@ pub(super) async fn ask(links: &[Link], channel: &ChannelId, time: Duration) -> 
 fn check(block: SealedBlock, channel: &ChannelId) -> Result<Genesis, SourceError> {
     let bad = |what: &dyn std::fmt::Display| SourceError::bad_block(format!("block 0: {what}"));
     if block.number() != BlockNumber::GENESIS || !block.previous_hash().is_empty() {
-        return Err(bad(&"it is no genesis block"));
+        return Err(bad(&"not a genesis block"));
     }
     let decoded = block.decode().map_err(|error| bad(&error))?;
     verify_content(&decoded).map_err(|error| bad(&error))?;
-    // The hash does not cover the metadata, and the ledger would look for its config in the block that they name.
+    // The hash does not cover the metadata, which the ledger uses to locate its config block.
     if protos::block::last_config(&decoded) != Ok(BlockNumber::GENESIS) {
-        return Err(bad(&"it does not name itself as the newest config block"));
+        return Err(bad(&"the last-config index does not point to the block itself"));
     }
     let config = Bundle::from_block(&decoded).map_err(|error| bad(&error))?;
     if config.channel_id() != channel {
-        return Err(bad(&format_args!("it is of channel {}", config.channel_id())));
+        return Err(bad(&format_args!("belongs to channel {}", config.channel_id())));
     }
     let config = Arc::new(config);
     Ok(Genesis { block, config })
@@ -91,7 +91,7 @@ impl Votes {
         self.0.iter().map(|(_, voters)| voters.len()).max().unwrap_or(0)
     }
 
-    /// The block with the most votes, or the first of several; and the sources with another one.
+    /// Returns the block with the most votes (the first in a tie) and the sources that disagree.
     fn count(self) -> (Option<Genesis>, Vec<usize>) {
         let most = self.most();
         let (mut chosen, mut outvoted) = (None, Vec::new());

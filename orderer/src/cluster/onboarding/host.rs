@@ -1,4 +1,4 @@
-//! The seam between a follower and its channel.
+//! The interface between a follower and its channel.
 
 use std::sync::Arc;
 
@@ -6,20 +6,19 @@ use configtx::Bundle;
 use consensus::WriteError;
 use protos::{BlockNumber, Height};
 
-/// Decides after each config whether a follower goes on.
+/// Decides after each config block whether a follower continues.
 pub trait Host: Send + Sync {
-    /// Block `number` is durable and brought `config` into force. Called for the join block and for every config block
-    /// above it.
+    /// Called when block `number` is durable and `config` is active, for the join block and every later config block.
     ///
-    /// [`FollowDecision::Stop`] ends the follower before it takes another block.
+    /// [`FollowDecision::Stop`] stops the follower before it appends another block.
     fn config_in_force(&self, number: BlockNumber, config: &Arc<Bundle>) -> FollowDecision;
 }
 
-/// Whether a follower goes on.
+/// Whether a follower continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowDecision {
     Follow,
-    /// End: this node is a consenter now.
+    /// Stop: this node is now a consenter.
     Stop,
 }
 
@@ -31,7 +30,7 @@ pub struct FollowerStatus {
     pub height: Height,
     /// Highest height that a source has reported.
     pub known: Height,
-    /// Why it gets no blocks now, for operators.
+    /// The reason that no blocks are arriving, for operators.
     pub trouble: Option<String>,
 }
 
@@ -40,18 +39,18 @@ pub struct FollowerStatus {
 pub enum FollowerState {
     /// The ledger lacks the join block.
     Onboarding,
-    /// The ledger has it.
+    /// The ledger contains the join block.
     Active,
 }
 
 /// Why a follower has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FollowerEnd {
-    /// By a request.
+    /// Stopped on request.
     Stopped,
-    /// By its host, after a config block.
+    /// Stopped by its host after a config block.
     Consenter,
     Failed(WriteError),
-    /// A bug of ours, with the text of the panic.
+    /// The follower panicked with this message.
     Panicked(String),
 }

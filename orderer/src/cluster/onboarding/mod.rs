@@ -1,4 +1,4 @@
-//! Follows channels of which this node is no consenter: fetches their blocks from other orderers.
+//! Follows channels in which this node is not a consenter, by fetching their blocks from other orderers.
 //!
 //! ```text
 //! join block J ──> blocks 0 to J from those that J lists; at J the header must be J's ──> follow the channel
@@ -8,15 +8,15 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`follower`] | [`Follower`]: takes blocks until it is stopped |
-//! | [`host`] | the seam to the channel |
-//! | `error` | why blocks were not fetched |
+//! | [`follower`] | [`Follower`]: replicates blocks until stopped |
+//! | [`host`] | the interface to the channel |
+//! | `error` | fetch errors |
 //! | `genesis` | fetches block 0 |
-//! | [`recent`] | fetches and proves what a ledger needs to begin at a recent block |
+//! | [`recent`] | fetches and proves the blocks needed to start a ledger at a recent block |
 //! | [`gap`] | fetches blocks that were lost in the middle of a chain |
 //!
-//! New blocks come by a stream as soon as they are made; only the heights of other orderers are polled.
-//! Source: `docs/spec/behaviour.md` §7, §4.3, §4.4.
+//! New blocks are streamed as soon as they are created; only the heights of other orderers are polled. See
+//! `docs/spec/behaviour.md` §7, §4.3, §4.4.
 
 mod error;
 pub mod follower;
@@ -32,5 +32,5 @@ pub use follower::{Follower, FollowerSpec, JoinBlock, JoinBlockError};
 pub use gap::Gap;
 pub use host::{FollowDecision, FollowerEnd, FollowerState, FollowerStatus, Host};
 
-/// Logger of followers; the name is the one operators know from the reference.
+/// Logger name for followers, the same as in Fabric.
 pub const LOGGER: &str = "orderer.common.onboarding";

@@ -10,7 +10,7 @@ use super::*;
 use crate::cluster::catchup::testing::{Chain, Fault, MemoryLedger, in_time, orderers, puller};
 use crate::testing;
 
-/// Remembers the config blocks it was told of, and stops the follower at one of them.
+/// Records the reported config blocks and stops the follower at a chosen block.
 #[derive(Default)]
 struct Told {
     numbers: Mutex<Vec<u64>>,
@@ -49,7 +49,7 @@ async fn reconfigured(faults: &[Fault]) -> (Arc<Chain>, Vec<crate::cluster::catc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_joins_with_a_later_block_gets_all_before_it_and_follows_on() {
+async fn join_with_later_block_fetches_history_and_follows() {
     let (chain, _served) = reconfigured(&[Fault::Lies, Fault::None, Fault::None]).await;
     let (ledger, host) = (MemoryLedger::empty(), Arc::<Told>::default());
     let follower = start(&ledger, Some(&chain.blocks()[40]), &host);
@@ -71,7 +71,7 @@ async fn a_node_that_joins_with_a_later_block_gets_all_before_it_and_follows_on(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_ends_at_the_config_block_that_its_host_says_and_takes_no_block_more() {
+async fn follower_stops_exactly_at_the_hosts_config_block() {
     for stop_at in [40, 81] {
         let (chain, _served) = reconfigured(&[Fault::None, Fault::None]).await;
         let ledger = MemoryLedger::empty();
@@ -86,7 +86,7 @@ async fn a_follower_ends_at_the_config_block_that_its_host_says_and_takes_no_blo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_that_does_not_lead_to_the_join_block_is_refused_at_it() {
+async fn chain_not_matching_the_join_block_is_rejected() {
     let (chain, _served) = reconfigured(&[Fault::None, Fault::None]).await;
     let mut other = chain.blocks()[40].decode().unwrap();
     other.header.as_mut().unwrap().previous_hash = Bytes::from_static(&[7; 32]);
@@ -96,7 +96,7 @@ async fn a_chain_that_does_not_lead_to_the_join_block_is_refused_at_it() {
     let told = || {
         let trouble = follower.status().trouble.unwrap_or_default();
         trouble
-            .matches("header of block 40 is not that of the join block")
+            .matches("header of block 40 does not match the join block")
             .count()
             == 2
     };
@@ -107,7 +107,7 @@ async fn a_chain_that_does_not_lead_to_the_join_block_is_refused_at_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_joins_with_the_genesis_block_needs_nobody_for_it() {
+async fn join_with_genesis_block_needs_no_source() {
     let chain = Chain::new(vec!["127.0.0.1:1".to_owned()]);
     let (ledger, host) = (MemoryLedger::empty(), Arc::<Told>::default());
     let follower = start(&ledger, Some(&chain.genesis()), &host);
@@ -120,14 +120,14 @@ async fn a_node_that_joins_with_the_genesis_block_needs_nobody_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_block_is_here_soon_after_it_was_made() {
+async fn new_block_is_replicated_promptly() {
     let (chain, _served) = orderers(20, &[Fault::None, Fault::None, Fault::None]).await;
     let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<Told>::default());
     let _follower = start(&ledger, None, &host);
     in_time(testing::until(|| ledger.blocks().len() == 20)).await;
     let mut delays = Vec::new();
     for number in 20..41 {
-        // Longer than a comparison of heights takes, now and then.
+        // Sometimes long enough to span a height comparison.
         tokio::time::sleep(Duration::from_millis(120)).await;
         let made = Instant::now();
         chain.grow(1, 1000);
@@ -137,15 +137,15 @@ async fn a_new_block_is_here_soon_after_it_was_made() {
     delays.sort();
     let middle = delays[delays.len() / 2];
     println!(
-        "from a block's making to its append: median {middle:?}, most {:?}",
+        "latency from block creation to append: median {middle:?}, maximum {:?}",
         delays.last().unwrap()
     );
-    // Some milliseconds; by the comparison of heights alone it would be seconds.
+    // Streaming takes milliseconds; polling heights alone would take seconds.
     assert!(middle < Duration::from_secs(1), "{delays:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_goes_over_to_another_source_when_its_own_dies() {
+async fn follower_fails_over_when_its_source_dies() {
     let (chain, served) = orderers(20, &[Fault::None, Fault::None]).await;
     let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<Told>::default());
     let follower = start(&ledger, None, &host);

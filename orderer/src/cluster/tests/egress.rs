@@ -1,4 +1,4 @@
-//! Peers that do not read, do not answer, or are somebody else.
+//! Tests with peers that do not read, do not respond, or have the wrong identity.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::support::{World, consensus, until};
 use crate::tls::testing::{Files, Pair};
 use crate::tls::{Acceptor, OwnPair};
 
-/// A peer that hands out the streams of others as they come, and reads none by itself.
+/// A peer that passes incoming streams to the test without reading them.
 struct Lazy {
     peer: Peer,
     streams: mpsc::UnboundedReceiver<RecvStream>,
@@ -53,7 +53,7 @@ impl Lazy {
         }
     }
 
-    /// The next stream that was opened, once something came on it.
+    /// Waits for the next incoming stream.
     async fn next_stream(&mut self) -> RecvStream {
         until(self.streams.recv()).await.unwrap()
     }
@@ -65,7 +65,7 @@ async fn hand_out(connection: crate::tls::Connection, streams: mpsc::UnboundedSe
         .initial_window_size(64 << 10)
         .initial_connection_window_size(256 << 10);
     let mut connection = builder.handshake::<_, Bytes>(connection).await.unwrap();
-    // The answers are held, so that no stream ends.
+    // Keep the response handles so that no stream closes.
     let mut answers = Vec::new();
     while let Some(Ok((request, answer))) = connection.accept().await {
         answers.push(answer);
@@ -73,7 +73,7 @@ async fn hand_out(connection: crate::tls::Connection, streams: mpsc::UnboundedSe
     }
 }
 
-/// Whether something comes on `stream` that names `channel`; nothing comes on those for heartbeats.
+/// Returns whether `stream` delivers data naming `channel`. Heartbeat streams carry no data here.
 async fn begins_with_channel(stream: &mut RecvStream, channel: &[u8]) -> bool {
     let first = tokio::time::timeout(Duration::from_millis(200), stream.data()).await;
     let Ok(Some(Ok(chunk))) = first else {
@@ -88,7 +88,7 @@ async fn begins_with_channel(stream: &mut RecvStream, channel: &[u8]) -> bool {
     named
 }
 
-/// Reads a stream until `bytes` bytes have come.
+/// Reads `bytes` bytes from a stream.
 async fn read(stream: &mut RecvStream, bytes: usize) {
     let mut count = 0;
     until(async {
@@ -108,7 +108,7 @@ fn join(node: &super::Node, name: &str, peer: &Peer) -> Arc<dyn Transport> {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_never_read_stalls_no_other_and_is_given_up() {
+async fn unread_stream_is_closed_without_stalling_others() {
     const MESSAGE_BYTES: usize = 100_000;
     let world = World::new();
     let node = world.node(1).await;
@@ -118,7 +118,7 @@ async fn a_stream_that_is_never_read_stalls_no_other_and_is_given_up() {
         let entry = consensus(&vec![1; MESSAGE_BYTES], b"");
         to.send(lazy.peer.id, MessageKind::Append, entry)
     };
-    // More than the windows of stream and connection together hold.
+    // More than the stream and connection windows combined.
     (0..20).for_each(|_| send(&stuck).unwrap());
     let fine = join(&node, "fine", &lazy.peer);
     (0..20).for_each(|_| send(&fine).unwrap());
@@ -140,7 +140,7 @@ async fn a_stream_that_is_never_read_stalls_no_other_and_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_full_queue_drops_what_comes_and_counts_it() {
+async fn full_queue_drops_and_counts_new_messages() {
     let world = World::new();
     let node = world.node(1).await;
     let lazy = Lazy::start(&world).await;
@@ -157,7 +157,7 @@ async fn a_full_queue_drops_what_comes_and_counts_it() {
 }
 
 #[tokio::test]
-async fn entries_are_refused_while_a_peer_is_away_and_the_newest_heartbeats_are_kept() {
+async fn offline_peer_rejects_entries_and_keeps_newest_heartbeats() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let _receiver = two.join("ch", &[&one]);
@@ -196,7 +196,7 @@ const BOUNDS: Bounds = Bounds {
     unacknowledged: Duration::from_secs(5),
 };
 
-/// Dials `node` as somebody who expects the key of `expected` there.
+/// Dials `node`, expecting the key of `expected`.
 async fn dial_expecting(
     world: &World,
     node: &super::Node,
@@ -225,7 +225,7 @@ async fn dial_checking(
 }
 
 #[tokio::test]
-async fn the_authorities_of_a_members_organisation_verify_its_listener_and_no_others_do() {
+async fn only_member_organisation_cas_verify_its_server() {
     let (world, elsewhere) = (World::new(), World::new());
     let node = elsewhere.node(1).await;
     let check = |authority: &World| ServerCheck::Authorities(authority.authority.pem().into());
@@ -237,7 +237,7 @@ async fn the_authorities_of_a_members_organisation_verify_its_listener_and_no_ot
 }
 
 #[tokio::test]
-async fn a_server_with_another_key_is_refused_with_both_keys_named() {
+async fn wrong_server_key_error_names_both_keys() {
     let world = World::new();
     let (node, other) = (world.node(1).await, world.authority.issue("other"));
     let error = dial_expecting(&world, &node, &other, "127.0.0.1")
@@ -256,7 +256,7 @@ async fn a_server_with_another_key_is_refused_with_both_keys_named() {
 }
 
 #[tokio::test]
-async fn the_expected_key_does_not_make_up_for_an_unknown_authority() {
+async fn expected_key_from_unknown_ca_is_rejected() {
     let (world, elsewhere) = (World::new(), World::new());
     let node = elsewhere.node(1).await;
     let error = dial_expecting(&world, &node, &node.pair, "127.0.0.1")
@@ -267,7 +267,7 @@ async fn the_expected_key_does_not_make_up_for_an_unknown_authority() {
 }
 
 #[tokio::test]
-async fn a_peer_whose_key_changes_in_the_config_is_dialled_anew() {
+async fn peer_is_redialled_when_its_configured_key_changes() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let receiver = two.join("ch", &[&one]);
@@ -289,7 +289,7 @@ async fn a_peer_whose_key_changes_in_the_config_is_dialled_anew() {
         "it still shows its old key"
     );
     beat().unwrap();
-    // As when it is restarted: it calls, and so is called back at once.
+    // As after a restart, the peer calls and is called back immediately.
     two.present(&next);
     drop(receiver);
     let _receiver = two.join("ch", &[&one]);

@@ -1,4 +1,4 @@
-//! What is refused, by whom, and that others go on.
+//! Tests that bad incoming streams are rejected without affecting other streams.
 
 use std::net::SocketAddr;
 
@@ -17,12 +17,12 @@ use super::support::{Node, RECV_BYTES_MAX, World, consensus, text_of, until};
 use crate::codec::framed;
 use crate::tls::testing::{Pair, client};
 
-/// Sends `body` on a stream of its own, and answers how the stream ends.
+/// Sends `body` on a new stream and returns the final status.
 async fn call(to: SocketAddr, connector: &TlsConnector, path: &str, body: Vec<Bytes>) -> Status {
     call_as(&[], to, connector, path, body).await
 }
 
-/// The same as software of these names.
+/// Like `call`, with these user agents.
 async fn call_as(
     names: &[&str],
     to: SocketAddr,
@@ -33,7 +33,7 @@ async fn call_as(
     call_with(names, to, connector, path, |_| body).await
 }
 
-/// The same with a body that depends on the TLS session.
+/// Like `call_as`, with a body that depends on the TLS session.
 pub(super) async fn call_with(
     names: &[&str],
     to: SocketAddr,
@@ -121,7 +121,7 @@ impl Server {
 }
 
 #[tokio::test]
-async fn whoever_is_no_consenter_of_the_channel_is_refused_and_counted() {
+async fn non_consenter_is_rejected_and_counted() {
     let server = Server::start().await;
     let stranger = server.world.authority.issue("stranger");
     let member = Some(&server.member);
@@ -155,7 +155,7 @@ async fn whoever_is_no_consenter_of_the_channel_is_refused_and_counted() {
 }
 
 #[tokio::test]
-async fn what_is_no_message_is_refused_and_counted() {
+async fn invalid_message_is_rejected_and_counted() {
     let server = Server::start().await;
     let member = Some(&server.member);
     let garbage = framed(&[0xff, 0xff, 0xff]);
@@ -170,7 +170,7 @@ async fn what_is_no_message_is_refused_and_counted() {
 }
 
 #[tokio::test]
-async fn a_stranger_takes_no_room_for_a_large_message() {
+async fn unknown_caller_gets_no_large_message_memory() {
     let server = Server::start().await;
     let stranger = server.world.authority.issue("stranger");
     let large = framed(&vec![0; 1 << 20]).slice(..100);
@@ -186,7 +186,7 @@ async fn a_stranger_takes_no_room_for_a_large_message() {
 }
 
 #[tokio::test]
-async fn what_a_chain_finds_wrong_ends_the_stream_and_what_it_has_no_room_for_does_not() {
+async fn chain_rejection_closes_stream_but_full_inbox_does_not() {
     let mut server = Server::start().await;
     let member = server.member.clone();
     for (error, code, reason) in [
@@ -229,9 +229,9 @@ async fn what_a_chain_finds_wrong_ends_the_stream_and_what_it_has_no_room_for_do
     server.call_until_taken(&member).await;
 }
 
-/// An exchanged node keeps its certificate.
+/// A node keeps its certificate when its software is replaced.
 #[tokio::test]
-async fn whether_a_peer_takes_marks_is_known_by_the_software_that_it_called_with_last() {
+async fn mark_support_follows_the_peers_last_user_agent() {
     let server = Server::start().await;
     let connector = client(&server.world.authority, Some(&server.member));
     for (names, takes_marks) in [(&["grpc-go/1.75.0"][..], false), (&[], true)] {
@@ -241,9 +241,9 @@ async fn whether_a_peer_takes_marks_is_known_by_the_software_that_it_called_with
     }
 }
 
-/// The sender has answered for them, and forgets them.
+/// The sender has acknowledged these envelopes and does not retain them.
 #[tokio::test]
-async fn a_stream_of_envelopes_without_a_mark_ends_behind_the_last_of_them_when_nobody_leads() {
+async fn leaderless_stream_closes_after_last_unmarked_envelope() {
     let mut server = Server::start().await;
     let member = server.member.clone();
     let reason = "an election is under way".to_owned();
@@ -282,7 +282,7 @@ impl Server {
 }
 
 #[tokio::test]
-async fn a_peer_that_was_removed_is_refused_and_the_streams_of_others_go_on() {
+async fn removed_peer_is_rejected_without_affecting_others() {
     let world = World::new();
     let mut node = world.node(3).await;
     let (stays, goes) = (world.node(1).await, world.node(2).await);
@@ -313,7 +313,7 @@ async fn a_peer_that_was_removed_is_refused_and_the_streams_of_others_go_on() {
 }
 
 #[tokio::test]
-async fn nobody_may_call_for_a_channel_whose_transport_is_gone() {
+async fn calls_are_rejected_after_transport_is_dropped() {
     let server = Server::start().await;
     let later = server.node.cluster.transport(&super::channel("ch"));
     later.set_peers(Vec::new());

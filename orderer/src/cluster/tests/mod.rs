@@ -17,7 +17,7 @@ use crate::tls::testing;
 const TWO: ConsenterId = ConsenterId(2);
 
 #[tokio::test]
-async fn messages_of_each_kind_arrive_as_they_were_sent_and_in_their_order() {
+async fn messages_of_each_kind_arrive_intact_and_in_order() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let sender = one.join("ch", &[&two]);
@@ -73,12 +73,12 @@ async fn entries_sent_before_there_is_a_connection_arrive_in_their_order() {
 }
 
 #[tokio::test]
-async fn heartbeats_of_a_node_that_leads_no_more_are_not_sent() {
+async fn queued_heartbeats_of_former_leader_are_dropped() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let _receiver = two.join("ch", &[&one]);
     let sender = one.join("ch", &[&two]);
-    // No other task runs before the first await, so all of these still wait.
+    // No other task runs before the first await, so all of these are still queued.
     let message = |text: &[u8]| consensus(text, b"");
     for kind in [MessageKind::Heartbeat, MessageKind::Append] {
         sender.send(two.id, kind, message(b"leads")).unwrap();
@@ -96,7 +96,7 @@ async fn heartbeats_of_a_node_that_leads_no_more_are_not_sent() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_listener_for_orderers_alone_is_reached_there() {
+async fn node_is_reachable_on_dedicated_cluster_listener() {
     let world = World::new();
     let one = world.node(1).await;
     let mut two = world.node_requiring_certificates(2).await;
@@ -109,7 +109,7 @@ async fn a_node_with_a_listener_for_orderers_alone_is_reached_there() {
     assert_eq!(two.next("ch").await, (one.id, message));
 }
 
-/// As `openssl req -x509` makes them, for nodes without an authority.
+/// Certificates as created by `openssl req -x509`, for nodes without a CA.
 #[tokio::test]
 async fn nodes_that_trust_each_others_self_signed_certificates_reach_each_other() {
     let [first, second] = ["one", "two"].map(testing::self_signed);
@@ -180,12 +180,12 @@ async fn a_peer_that_is_restarted_is_reached_again_soon_and_its_streams_are_coun
 }
 
 #[tokio::test]
-async fn a_peer_that_joins_a_channel_late_is_sent_to_as_soon_as_it_calls() {
+async fn late_joining_peer_gets_messages_once_it_calls() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let sender = one.join("ch", &[&two]);
     let beat = || sender.send(TWO, MessageKind::Heartbeat, consensus(b"beat", b""));
-    // Long enough for the pauses between refused streams to grow beyond what is waited for below.
+    // Long enough for the stream backoff to exceed the timeout below.
     let began = tokio::time::Instant::now();
     while began.elapsed() < Duration::from_secs(4) {
         beat().unwrap();
@@ -201,7 +201,7 @@ async fn a_peer_that_joins_a_channel_late_is_sent_to_as_soon_as_it_calls() {
 }
 
 #[tokio::test]
-async fn a_node_knows_itself_by_its_servers_key() {
+async fn node_identifies_itself_by_its_server_key() {
     let world = World::new();
     let (one, two) = (world.node(1).await, world.node(2).await);
     assert!(one.cluster.is_self(one.pair.certificate.as_bytes()));
@@ -211,7 +211,7 @@ async fn a_node_knows_itself_by_its_servers_key() {
 }
 
 #[test]
-fn a_node_without_tls_reaches_nobody_and_says_why() {
+fn node_without_tls_reports_why_peers_are_unreachable() {
     let cluster = Cluster::new(&support::general(""), &OwnPairs::default(), Arc::default()).unwrap();
     assert!(cluster.lacks().is_some());
     assert!(!cluster.is_self(b""));
@@ -244,14 +244,14 @@ async fn a_certificate_renewed_for_the_same_key_needs_no_other_config() {
         assert_ne!(renewed.certificate, node.pair.certificate);
         node.files.replace(&renewed);
         node.cluster.reload().unwrap();
-        // Its channels still list the certificate that it had.
+        // The channels still list the node's old certificate.
         assert!(node.cluster.is_self(node.pair.certificate.as_bytes()));
     }
     reaches(&sender, &mut two, b"renewed").await;
 }
 
 #[tokio::test]
-async fn a_new_certificate_of_this_node_is_shown_after_a_reload() {
+async fn renewed_certificate_is_presented_after_reload() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let _receiver = two.join("ch", &[&one]);
@@ -269,7 +269,7 @@ async fn a_new_certificate_of_this_node_is_shown_after_a_reload() {
     reaches(&sender, &mut two, b"after").await;
 }
 
-/// As when an operator puts new files in place on all nodes before he tells the channels of them.
+/// Simulates an operator who installs new files on all nodes before updating the channel configs.
 #[tokio::test]
 async fn a_certificate_with_another_key_waits_for_the_next_start() {
     let world = World::new();
@@ -283,14 +283,14 @@ async fn a_certificate_with_another_key_waits_for_the_next_start() {
     one.cluster.set_channel_roots(Vec::new());
     assert!(one.cluster.is_self(one.pair.certificate.as_bytes()));
     assert!(!one.cluster.is_self(next.certificate.as_bytes()));
-    // Only the old key is known to the other one.
+    // The peer knows only the old key.
     two.kill().await;
     two.restart().await;
     reaches(&sender, &mut two, b"after").await;
 }
 
 #[tokio::test]
-async fn files_that_do_not_fit_each_other_keep_no_authority_of_a_channel_out() {
+async fn mismatched_key_files_do_not_block_channel_ca_updates() {
     let (world, elsewhere) = (World::new(), World::new());
     let (one, mut two) = (world.node(1).await, elsewhere.node(2).await);
     let _receiver = two.join("ch", &[&one]);
@@ -304,7 +304,7 @@ async fn files_that_do_not_fit_each_other_keep_no_authority_of_a_channel_out() {
 }
 
 #[tokio::test]
-async fn a_peer_that_was_taken_away_is_no_peer() {
+async fn removed_peer_is_unknown() {
     let world = World::new();
     let (one, two) = (world.node(1).await, world.node(2).await);
     let sender = one.join("ch", &[&two]);
@@ -313,14 +313,14 @@ async fn a_peer_that_was_taken_away_is_no_peer() {
     assert_eq!(sent, Err(SendError::UnknownPeer(TWO)));
 }
 
-/// The last entry tells it that it was removed.
+/// The last entry informs the peer of its removal.
 #[tokio::test]
-async fn who_was_taken_away_gets_the_entries_that_wait_and_then_the_connections_end() {
+async fn removed_peer_gets_queued_entries_before_disconnect() {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let _receiver = two.join("ch", &[&one]);
     let sender = one.join("ch", &[&two]);
-    // No other task runs before the first await, so all of these still wait.
+    // No other task runs before the first await, so all of these are still queued.
     for number in 0..50 {
         let entry = consensus(&vec![number; 100_000], b"");
         sender.send(two.id, MessageKind::Append, entry).unwrap();

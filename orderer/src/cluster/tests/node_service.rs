@@ -1,4 +1,4 @@
-//! BFT channels: who is heard on `ClusterNodeService/Step`, and that others go on.
+//! Tests of authentication and fault isolation on `ClusterNodeService/Step` (BFT channels).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,12 +40,12 @@ impl Members {
         }
     }
 
-    /// What node 1 opens a stream to `to` with.
+    /// Returns node 1's authentication message for a stream to `to`.
     fn opening(&self, session: &TlsSession, to: u64, name: &str) -> Bytes {
         self.opening_as(1, session, to, name)
     }
 
-    /// The same where it says that it is consenter `from`.
+    /// Like `opening`, but claims to be consenter `from`.
     fn opening_as(&self, from: u64, session: &TlsSession, to: u64, name: &str) -> Bytes {
         let own = NodeIdentity {
             id: ConsenterId(from),
@@ -72,7 +72,7 @@ impl Members {
     }
 }
 
-/// The opening with something changed after it was signed.
+/// Returns the authentication message, modified after signing.
 fn changed(opening: &Bytes, change: impl FnOnce(&mut NodeAuthRequest)) -> Bytes {
     let mut message = ClusterNodeServiceStepRequest::decode(opening.slice(PREFIX_BYTES..)).unwrap();
     let Some(Payload::NodeAuthrequest(request)) = &mut message.payload else {
@@ -128,7 +128,7 @@ async fn an_envelope_waits_until_the_chain_has_room() {
 }
 
 #[tokio::test]
-async fn a_caller_that_does_not_prove_who_it_is_is_denied_access() {
+async fn unauthenticated_caller_is_denied_access() {
     let members = Members::start().await;
     let opening = |session: &TlsSession| members.opening(session, 2, "ch");
     let another = |change: fn(&mut NodeAuthRequest)| {
@@ -155,7 +155,7 @@ async fn a_caller_that_does_not_prove_who_it_is_is_denied_access() {
 }
 
 #[tokio::test]
-async fn a_request_for_another_channel_opens_none() {
+async fn auth_request_for_another_channel_is_rejected() {
     let members = Members::start().await;
     let _other = members.nodes[1].join_bft("other", &[&members.nodes[2]]);
     let _raft = members.nodes[1].join("raft", &[&members.nodes[0]]);
@@ -172,7 +172,7 @@ async fn a_request_for_another_channel_opens_none() {
 }
 
 #[tokio::test]
-async fn a_request_is_worth_nothing_on_another_connection() {
+async fn auth_request_cannot_be_replayed_on_another_connection() {
     let members = Members::start().await;
     let mut seen = Bytes::new();
     let garbage = |session: &TlsSession| {
@@ -261,7 +261,7 @@ async fn garbage_of_one_member_ends_its_own_streams_only() {
 }
 
 #[tokio::test]
-async fn a_stranger_takes_no_room_for_a_large_first_message() {
+async fn unknown_caller_gets_no_memory_for_large_first_message() {
     let members = Members::start().await;
     let large = framed(&vec![0; 1 << 20]).slice(..100);
     let status = members.call(|_| vec![large]).await;
@@ -269,7 +269,7 @@ async fn a_stranger_takes_no_room_for_a_large_first_message() {
 }
 
 #[tokio::test]
-async fn a_member_with_a_renewed_certificate_is_heard_on_and_a_removed_one_is_cut_off() {
+async fn renewed_member_stays_connected_and_removed_member_is_rejected() {
     let mut members = Members::start().await;
     let sender = members.nodes[0].join_bft("ch", &[&members.nodes[1]]);
     let beat = |text: &[u8]| sender.send(ConsenterId(2), MessageKind::Heartbeat, consensus(text, b""));

@@ -1,4 +1,4 @@
-//! Nodes with a certificate each, and chains that keep what they are given.
+//! Test nodes with their own certificates, and chains that record received messages.
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
@@ -37,7 +37,7 @@ use crate::tasks::Tasks;
 use crate::tls::testing::{Authority, Files, Pair};
 use crate::tls::{Acceptor, Incoming, OwnPairs, bind};
 
-/// Longest message that nodes of the tests take.
+/// Maximum message size of the test nodes.
 pub(super) const RECV_BYTES_MAX: usize = 4 << 20;
 
 /// Fails the test when `what` takes too long.
@@ -61,7 +61,7 @@ pub(super) fn consensus(payload: &[u8], metadata: &[u8]) -> ClusterMessage {
 pub(super) fn text_of(message: &ClusterMessage) -> Vec<u8> {
     match message {
         ClusterMessage::Consensus { payload, .. } => payload.to_vec(),
-        ClusterMessage::Submit { .. } => panic!("no consensus message: {message:?}"),
+        ClusterMessage::Submit { .. } => panic!("not a consensus message: {message:?}"),
     }
 }
 
@@ -71,7 +71,7 @@ pub(super) fn general(content: &str) -> General {
     config.unwrap().general
 }
 
-/// One authority for all nodes.
+/// One CA for all nodes.
 pub(super) struct World {
     pub(super) authority: Authority,
 }
@@ -88,7 +88,7 @@ impl World {
         self.start(id, false).await
     }
 
-    /// A node with a listener for orderers alone.
+    /// Starts a node with a dedicated cluster listener.
     pub(super) async fn node_requiring_certificates(&self, id: u64) -> Node {
         self.start(id, true).await
     }
@@ -105,7 +105,7 @@ pub(super) struct Node {
     pub(super) files: Files,
     /// Its enrolment certificate and key.
     pub(super) enrolment: Pair,
-    /// The authorities of TLS certificates, in PEM.
+    /// The PEM-encoded TLS CAs.
     trusted: String,
     pub(super) cluster: Arc<Cluster>,
     acceptor: Acceptor,
@@ -116,7 +116,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// One that shows `pair` and trusts the certificates of `trusted`, in PEM.
+    /// Starts a node that presents `pair` and trusts the PEM certificates in `trusted`.
     pub(super) async fn start(id: u64, pair: Pair, trusted: &str, requires_certificates: bool) -> Self {
         let files = Files::new(&pair);
         let authority = files.write("ca.crt", trusted);
@@ -152,7 +152,7 @@ General:
         node
     }
 
-    /// Makes a chain for channel `name`, and its transport to `peers`.
+    /// Creates a chain for channel `name` and its transport to `peers`.
     pub(super) fn join(&self, name: &str, peers: &[&Node]) -> Arc<dyn Transport> {
         self.chains.chain_of(&channel(name));
         let transport = self.cluster.transport(&channel(name));
@@ -160,7 +160,7 @@ General:
         transport
     }
 
-    /// The same for a BFT channel.
+    /// Like `join`, for a BFT channel.
     pub(super) fn join_bft(&self, name: &str, peers: &[&Node]) -> Arc<dyn Transport> {
         self.chains.chain_of(&channel(name));
         let identity = Arc::new(self.identity());
@@ -177,7 +177,7 @@ General:
         Self::peer_with(self, &self.pair.certificate)
     }
 
-    /// As others see it, with this client certificate.
+    /// Describes this node as a peer with the given client certificate.
     pub(super) fn peer_with(&self, client: &str) -> Peer {
         Peer {
             id: self.id,
@@ -203,7 +203,7 @@ General:
         until(received.recv()).await.unwrap()
     }
 
-    /// Shows another certificate to whoever calls from now on.
+    /// Presents a different certificate on new connections.
     pub(super) fn present(&self, pair: &Pair) {
         self.files.replace(pair);
         self.acceptor.reload().unwrap();
@@ -297,7 +297,7 @@ impl Chains {
         self.chain_of(channel).receiver.lock().take().unwrap()
     }
 
-    /// What the chain of `name` answers from now on.
+    /// Sets the result that the chain of `name` returns for later messages.
     pub(super) fn answer(&self, name: &str, answer: Result<(), ReceiveError>) {
         *self.chain_of(&channel(name)).answer.lock() = answer;
     }

@@ -92,7 +92,7 @@ async fn malformed_frames_fail_the_call() {
             let outcome = connection.send(rpc, bytes.into()).await;
             outcome.assert(
                 Code::Unimplemented,
-                "message is compressed, but no compression was agreed",
+                "message is compressed, but compression was not negotiated",
             );
         }
     }

@@ -13,7 +13,7 @@ use crate::metrics::Counter;
 use crate::multichannel::intake::{Enqueued, Refusal, TracedEnvelope};
 
 impl Stream {
-    /// Answers until the stream ends; with which status.
+    /// Sends responses until the stream ends, and returns the final gRPC status.
     pub(super) async fn answer(
         &self,
         mut answers: mpsc::UnboundedReceiver<Answer>,
@@ -27,7 +27,7 @@ impl Stream {
         Err(ClientGone)
     }
 
-    /// Sends the responses to some envelopes; the status if the stream ends with them.
+    /// Sends the responses for a group of envelopes. Returns a status if the stream ends.
     pub(super) async fn respond(
         &self,
         answer: Answer,
@@ -50,7 +50,7 @@ impl Stream {
         Ok(Some(Status::ok("")))
     }
 
-    /// Sends SUCCESS at the level of the stream; the refusal of the first envelope that is lost.
+    /// Sends SUCCESS at the stream's acknowledgement level. Returns the rejection for the first lost envelope, if any.
     async fn acknowledge(
         &self,
         envelopes: Enqueued,
@@ -93,7 +93,7 @@ impl Stream {
     }
 }
 
-/// A word for metrics.
+/// Returns the metric label for `error`.
 fn loss_reason(error: &TicketError) -> &'static str {
     match error {
         TicketError::Dropped { .. } => "dropped",
@@ -114,7 +114,7 @@ async fn acknowledge_traced(
     Ok(lost)
 }
 
-/// Sends SUCCESS for each envelope once it is durable, together for those that are; ends at the first that is lost.
+/// Sends SUCCESS for each envelope once it is durable, batching ready responses. Stops at the first lost envelope.
 async fn acknowledge_committed(
     mut tickets: Tickets,
     sink: &CountingSink<'_>,

@@ -1,10 +1,10 @@
-//! One Broadcast stream: read, enqueue, answer, all three at the same time; or one envelope without these stages.
+//! One Broadcast stream: concurrent read, enqueue and respond stages, with a fast path for a single envelope.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `read` | the first stage: batches of what the client sends, given to the pool to be checked |
-//! | `answer` | the last: a response for each envelope, until one is refused |
-//! | `single` | no stages, for the first envelope of a stream: most clients send no other one |
+//! | `read` | the first stage: reads batches and submits them for validation |
+//! | `answer` | the last stage: responds to each envelope until one is rejected |
+//! | `single` | fast path for the first envelope, since most clients send only one |
 
 mod answer;
 mod read;
@@ -28,9 +28,9 @@ use crate::multichannel::intake::{CheckError, CheckedBatch, Enqueued, PendingChe
 use crate::tasks::RunningTask;
 use crate::telemetry::TraceParent;
 
-/// Replies queued for a client that reads slowly; each may stand for a whole batch.
+/// Maximum number of responses queued for a slow client; each may cover a whole batch.
 const REPLIES_MAX: usize = 16;
-/// Batches that are being checked.
+/// Maximum number of batches being validated.
 const BATCHES_MAX: usize = 8;
 
 /// One call of a client.
@@ -39,7 +39,7 @@ pub(super) struct Stream {
     pub(super) level: Acknowledge,
     pub(super) client: SocketAddr,
     pub(super) trace_parent: Option<TraceParent>,
-    /// None: the client's rate is not limited.
+    /// `None` if the client is not rate-limited.
     pub(super) paced: Option<ThrottledClient>,
     /// Counts the stream while it is open.
     pub(super) _running: RunningTask,
@@ -51,7 +51,7 @@ pub(super) struct ThrottledClient {
     pub(super) client: Client,
 }
 
-/// From the reading stage.
+/// Output of the read stage.
 enum ReaderOutput {
     Batch {
         check: PendingCheck<CheckedBatch>,
@@ -60,11 +60,11 @@ enum ReaderOutput {
     End(Status),
 }
 
-/// For the answering stage.
+/// Input of the response stage.
 enum Answer {
     Enqueued {
         envelopes: Enqueued,
-        /// Memory that they take until they are answered. None: it is the only envelope of its stream.
+        /// Memory reserved until the responses are sent. `None` for the only envelope of a stream.
         permit: Option<Arc<OwnedSemaphorePermit>>,
     },
     /// The stream ends with this response.
@@ -83,7 +83,7 @@ impl Answer {
 }
 
 impl Stream {
-    /// Serves the stream: its first envelope without stages, the others on a task of their own.
+    /// Serves the stream: the first envelope inline, the rest on a separate task.
     pub(super) async fn serve<B>(self, mut messages: MessageStream<B>, call: Call) -> Response<ReplyBody>
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -94,7 +94,7 @@ impl Stream {
         response.map(|body| body.made_by(self.run_single(first, messages, sink)))
     }
 
-    /// Leaves the stream to a task of its own, behind the answer to its first envelope if there is one.
+    /// Moves the stream to a separate task, which first sends the pending response `first`, if any.
     fn spawn<B>(self, first: Option<Answer>, messages: MessageStream<B>, sink: ReplySink)
     where
         B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -110,11 +110,11 @@ impl Stream {
         B::Error: std::fmt::Display,
     {
         let (batch_sender, batches) = mpsc::channel(BATCHES_MAX);
-        // Bounded by the memory that the reading stage may use. A bound of its own would let a client that reads no answers
-        // keep what it sent from being ordered, and with it the memory.
+        // Bounded indirectly by the read stage's memory limit. With a separate bound, a client that reads no responses
+        // could block the ordering of its envelopes and pin their memory.
         let (answer_sender, answers) = mpsc::unbounded_channel();
         if let Some(first) = first {
-            // Its receiver is here.
+            // Cannot fail: the receiver is still in scope.
             let _ = answer_sender.send(first);
         }
         let work = async {
@@ -125,7 +125,7 @@ impl Stream {
         };
         let answer = self.answer(answers, &sink);
         tokio::pin!(answer);
-        // The answering stage decides when the stream is over: after a refusal the others are dropped as they stand.
+        // The response stage decides when the stream ends: after a rejection, the other stages are cancelled.
         let ended = tokio::select! {
             biased;
             ended = &mut answer => ended,
@@ -166,14 +166,14 @@ impl Stream {
         }
     }
 
-    /// The end of a stream whose envelopes could not be checked.
+    /// Ends a stream whose envelopes could not be validated.
     fn failed(&self, error: &CheckError) -> Answer {
-        tracing::error!(target: LOGGER, "stream of {} ends: {error}", self.client);
+        tracing::error!(target: LOGGER, "closing the broadcast stream from {}: {error}", self.client);
         Answer::End(Status::internal(error.to_string()))
     }
 }
 
-/// The end of idle streams when the node stops.
+/// The status that closes idle streams on shutdown.
 fn stopping() -> Status {
     Status::unavailable("the node is stopping")
 }

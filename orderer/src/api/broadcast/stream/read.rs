@@ -1,4 +1,4 @@
-//! The first stage of a stream: batches of what the client sends, given to the pool to be checked.
+//! The first stage of a stream: reads envelopes in batches and submits them to the validation pool.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use crate::tasks;
 
 /// Messages checked together: enough for batch verification, few enough to spread over the pool.
 const BATCH_COUNT_MAX: usize = reply::SUCCESSES_MAX;
-/// A batch is closed by this many bytes.
+/// Size in bytes at which a batch is closed.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Memory of a stream for messages that are not answered yet, in units. It also bounds the answers that wait for a
-/// client which does not read them.
+/// Per-stream memory limit for in-flight messages, in units. It also bounds the responses queued for a client that does
+/// not read them.
 const STREAM_UNITS: usize = 16 * 1024;
-/// A message takes one unit, and one more for each full unit of its length.
+/// A message costs one unit, plus one for every full `UNIT_BYTES` of its length.
 const UNIT_BYTES: usize = 1024;
-/// The most that one batch takes. A large message takes no more: the budget of the process bounds those.
+/// Maximum cost of one batch. Large messages cost no more, since the process-wide budget bounds them.
 const BATCH_UNITS: u32 = 128 + (1 << 10) + (256 << 10 >> 10);
 const _: () =
     assert!(BATCH_UNITS as usize == BATCH_COUNT_MAX + (BATCH_BYTES_MAX + LARGE_BYTES_MIN) / UNIT_BYTES);
@@ -40,7 +40,7 @@ impl Stream {
         loop {
             // Acquired before anything is read, so that a stream which waits for memory holds no messages.
             let Ok(permit) = Arc::clone(&memory).acquire_many_owned(BATCH_UNITS).await else {
-                return; // it is never closed
+                return; // the semaphore is never closed
             };
             let count_max = self.batch_count_max();
             let mut batch = Vec::with_capacity(count_max);
@@ -59,7 +59,7 @@ impl Stream {
                 Ok(()) => continue,
                 Err(status) => status,
             };
-            // Fails when the stream is over already.
+            // Fails if the stream has already ended.
             let _ = next.send(ReaderOutput::End(end)).await;
             return;
         }
@@ -72,7 +72,7 @@ impl Stream {
         }
     }
 
-    /// Waits until the client's rate allows so many envelopes, or the node stops.
+    /// Waits until the client's rate allows `count` envelopes, or the node stops.
     async fn pace(&self, count: usize, stopping: &mut watch::Receiver<bool>) {
         if let Some(ThrottledClient { throttle, client }) = &self.paced
             && count > 0
@@ -84,7 +84,7 @@ impl Stream {
         }
     }
 
-    /// Has a batch checked; false when the stream is over.
+    /// Submits a batch for validation. Returns false if the stream has ended.
     async fn check(
         &self,
         batch: Vec<Bytes>,

@@ -1,12 +1,12 @@
-//! The way of a stream that brings one envelope, as Fabric's gateway and SDKs open for each.
+//! Fast path for a stream with a single envelope, as opened by Fabric's gateway and SDKs for each transaction.
 //!
 //! ```text
 //! envelope ─> checked, and enqueued by the same thread ─> answer, with all that the reply still lacks
 //!                                             └─ more envelopes ─> the three stages, behind it
 //! ```
 //!
-//! It has no task of its own and no queue between stages. If an envelope is there when the call begins, the head of the
-//! reply waits for it; if there is none, the client may be waiting for the head.
+//! This path uses no separate task and no queues. If an envelope is available when the call starts, the response
+//! headers are delayed until it is handled. Otherwise the client may be waiting for the headers.
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -19,14 +19,14 @@ use crate::config::Acknowledge;
 use crate::tasks;
 
 impl Stream {
-    /// Orders the first envelope, if all of it is there already and it is not large.
+    /// Orders the first envelope if it has fully arrived and is not large.
     pub(super) async fn first<B>(&self, messages: &mut MessageStream<B>) -> Option<Answer>
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
         if self.paced.is_some() {
-            return None; // it may have to wait for its share
+            return None; // a throttled client may have to wait
         }
         match messages.next_ready() {
             Ok(Some(envelope)) => Some(self.submit(envelope).await),
@@ -43,7 +43,7 @@ impl Stream {
         }
     }
 
-    /// Answers the first envelope, which may still have to come, and leaves any others to the stages.
+    /// Responds to the first envelope, waiting for it if necessary, and passes any further envelopes to the stages.
     pub(super) async fn run_single<B>(
         self,
         mut first: Option<Answer>,
@@ -61,9 +61,10 @@ impl Stream {
         };
         let more = match first {
             Answer::Enqueued { .. } => messages.has_more().now_or_never(),
-            Answer::Refused(_) | Answer::End(_) => Some(Ok(false)), // what is behind it is ignored
+            Answer::Refused(_) | Answer::End(_) => Some(Ok(false)), // later messages are ignored
         };
-        // While it waits for the block, the client may send more; or disconnect, and a trace must end all the same.
+        // While the stream waits for the block, the client may send more envelopes or disconnect. A trace must be
+        // completed in either case.
         let is_traced = matches!(&first, Answer::Enqueued { envelopes, .. } if envelopes.traced.is_some());
         let is_long_wait = self.level == Acknowledge::Committed && (more.is_none() || is_traced);
         if is_long_wait || matches!(more, Some(Ok(true))) {
@@ -87,7 +88,7 @@ impl Stream {
         sink.end(status).await;
     }
 
-    /// Waits for the first envelope and orders it; or the end, if none comes.
+    /// Waits for the first envelope and orders it. Ends the stream if none arrives.
     async fn late<B>(&self, messages: &mut MessageStream<B>) -> Option<Answer>
     where
         B: Body<Data = Bytes> + Unpin,

@@ -25,20 +25,20 @@ use crate::multichannel::NodeContext;
 use crate::multichannel::intake::{CheckedEnvelope, Checker, Refusal, Verdicts};
 use crate::testing;
 
-/// A chain that notes what it is given and leaves the tickets to the test.
+/// A chain that records submissions and lets the test resolve the tickets.
 #[derive(Default)]
 struct NotingChain {
     ordered: Mutex<Vec<Bytes>>,
     completions: Mutex<Vec<(usize, Completion)>>,
     refuses: Mutex<Option<EnqueueError>>,
-    /// Envelopes with "slow" in them wait while it is.
+    /// While true, envelopes containing "slow" are blocked.
     full: watch::Sender<bool>,
-    /// Held by a test, it stops the checks.
+    /// A test holds this lock to pause validation.
     checking: Mutex<()>,
 }
 
 impl NotingChain {
-    /// Ready once something was given whose ticket is not resolved.
+    /// Waits until a submission has an unresolved ticket.
     async fn until_enqueued(&self) {
         while self.completions.lock().unwrap().is_empty() {
             tokio::task::yield_now().await;
@@ -61,7 +61,7 @@ impl NotingChain {
         Ok(tickets)
     }
 
-    /// The payloads that were given, in their order.
+    /// The submitted payloads, in order.
     fn payloads(&self) -> Vec<String> {
         let payload = |entry: &Bytes| {
             let envelope = protos::wire::common::Envelope::decode(entry.clone()).unwrap();
@@ -83,7 +83,7 @@ impl Chain for NotingChain {
                 .iter()
                 .any(|submission| String::from_utf8_lossy(submission.envelope.entry()).contains("slow"));
             if is_slow {
-                // Fails only without the sender, which is here.
+                // Cannot fail: `self` owns the sender.
                 let _ = self.full.subscribe().wait_for(|full| !*full).await;
             }
             self.note(submissions)
@@ -111,7 +111,7 @@ impl Chain for NotingChain {
     }
 }
 
-/// Accepts every message but those that say otherwise.
+/// Accepts every message unless its payload requests a failure.
 struct FakeChecker(Arc<NotingChain>);
 
 impl Checker for FakeChecker {
@@ -151,7 +151,7 @@ impl FakeChecker {
     }
 }
 
-/// A client that shows no certificate.
+/// A client without a certificate.
 fn peer() -> Peer {
     Peer {
         remote_addr: "127.0.0.1:9".parse().unwrap(),
@@ -165,11 +165,11 @@ fn peer() -> Peer {
 struct Setting {
     chain: Arc<NotingChain>,
     service: Arc<Broadcast>,
-    /// Says that the node stops.
+    /// Signals shutdown.
     stop: watch::Sender<bool>,
 }
 
-/// What a client has sent when its call begins.
+/// The messages that a client has already sent when its call starts.
 #[derive(Clone, Copy, Default)]
 struct Sent<'a> {
     payloads: &'a [&'a str],
@@ -224,10 +224,10 @@ impl Setting {
 }
 
 impl Client {
-    /// A client that waits for the head of the reply before it sends anything.
+    /// A client that waits for the response headers before sending.
     fn connect(acknowledge: Acknowledge) -> Self {
         let call = Setting::new(acknowledge).call(Sent::default()).now_or_never();
-        call.expect("a head without an envelope")
+        call.expect("response headers should arrive before any envelope")
     }
 
     /// An envelope with this payload.
@@ -264,7 +264,7 @@ fn success() -> (i32, String) {
 }
 
 #[tokio::test]
-async fn a_half_closed_stream_is_answered_in_full_and_ends_with_ok() {
+async fn half_closed_stream_gets_all_responses_and_ok() {
     let mut client = Client::connect(Acknowledge::Accepted);
     (0..300).for_each(|number| client.send(&number.to_string()));
     client.half_close();
@@ -275,7 +275,7 @@ async fn a_half_closed_stream_is_answered_in_full_and_ends_with_ok() {
 }
 
 #[tokio::test]
-async fn the_first_refusal_ends_the_stream_with_ok_and_what_follows_is_not_ordered() {
+async fn first_rejection_ends_stream_and_drops_later_envelopes() {
     let client = Client::connect(Acknowledge::Accepted);
     for payload in ["a", "b", "bad", "c"] {
         client.send(payload);
@@ -287,7 +287,7 @@ async fn the_first_refusal_ends_the_stream_with_ok_and_what_follows_is_not_order
 }
 
 #[tokio::test]
-async fn what_a_chain_does_not_take_is_service_unavailable() {
+async fn enqueue_error_returns_service_unavailable() {
     let client = Client::connect(Acknowledge::Accepted);
     *client.chain.refuses.lock().unwrap() = Some(EnqueueError::Halted);
     client.send("a");
@@ -310,7 +310,7 @@ async fn a_committed_stream_answers_when_the_ticket_resolves() {
 }
 
 #[tokio::test]
-async fn a_committed_stream_names_why_an_envelope_was_lost() {
+async fn committed_stream_reports_why_envelope_was_lost() {
     let client = Client::connect(Acknowledge::Committed);
     client.send("a");
     let chain = Arc::clone(&client.chain);
@@ -339,7 +339,7 @@ async fn a_panic_in_the_checks_ends_the_stream_as_an_internal_error() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_leaves_no_task_behind() {
+async fn client_disconnect_leaks_no_task() {
     let client = Client::connect(Acknowledge::Committed);
     client.send("a");
     let chain = Arc::clone(&client.chain);

@@ -1,4 +1,4 @@
-//! Streams whose first envelope is there when the call begins.
+//! Streams whose first envelope is available when the call starts.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ async fn answers_keep_their_order_when_more_envelopes_follow() {
             client.send("bad");
             client.half_close();
             let ended = tokio::spawn(end(client));
-            // With `committed` none of them is durable before all are ordered.
+            // With `committed`, no envelope becomes durable until all are ordered.
             let chain = &setting.chain;
             until(|| chain.ordered.lock().unwrap().len() == sent.len()).await;
             while !chain.completions.lock().unwrap().is_empty() {
@@ -69,7 +69,7 @@ async fn answers_keep_their_order_when_more_envelopes_follow() {
 }
 
 #[tokio::test]
-async fn an_envelope_that_comes_after_the_first_answer_is_answered_too() {
+async fn envelope_sent_after_first_response_is_acknowledged() {
     let setting = Setting::new(Acknowledge::Accepted);
     let mut client = setting.call(first(&["a"])).await;
     let answer = client.response.body_mut().frame().await.unwrap().unwrap();
@@ -91,7 +91,7 @@ async fn a_refusal_of_the_first_envelope_ends_the_stream_and_nothing_is_ordered(
 }
 
 #[tokio::test]
-async fn what_cannot_be_judged_ends_the_call_as_on_any_stream() {
+async fn unverifiable_first_envelope_ends_the_call() {
     let long = "x".repeat(200);
     for (payload, code) in [
         ("panic", Code::Internal),
@@ -118,7 +118,7 @@ async fn a_committed_envelope_is_answered_when_its_ticket_resolves() {
 }
 
 #[tokio::test]
-async fn an_envelope_is_ordered_although_its_client_goes_while_it_is_checked() {
+async fn envelope_is_ordered_after_disconnect_during_validation() {
     let setting = Setting::new(Acknowledge::Accepted);
     {
         let _checking = setting.chain.checking.lock().unwrap();
@@ -129,7 +129,7 @@ async fn an_envelope_is_ordered_although_its_client_goes_while_it_is_checked() {
 }
 
 #[tokio::test]
-async fn an_envelope_is_ordered_although_its_client_goes_while_the_chain_is_full() {
+async fn envelope_is_ordered_after_disconnect_under_backpressure() {
     let setting = Setting::new(Acknowledge::Accepted);
     let chain = Arc::clone(&setting.chain);
     chain.full.send_replace(true);
@@ -143,7 +143,7 @@ async fn an_envelope_is_ordered_although_its_client_goes_while_the_chain_is_full
 }
 
 #[tokio::test]
-async fn a_client_that_waits_for_room_delays_no_other() {
+async fn client_under_backpressure_does_not_delay_others() {
     let setting = Setting::new(Acknowledge::Accepted);
     setting.chain.full.send_replace(true);
     let mut waiting = Box::pin(setting.call(all(&["slow"])));
@@ -166,7 +166,7 @@ async fn a_stream_that_is_idle_after_its_answer_ends_when_the_node_stops() {
 }
 
 #[tokio::test]
-async fn the_end_of_an_envelope_that_is_followed_is_told_although_its_client_has_gone() {
+async fn traced_envelope_is_reported_after_client_disconnect() {
     let (telemetry, mut told) = queued(1.0);
     let node = NodeContext {
         telemetry: Some(telemetry),
@@ -178,5 +178,8 @@ async fn the_end_of_an_envelope_that_is_followed_is_told_although_its_client_has
     drop(ended);
     setting.chain.resolve_next(&Ok(BlockNumber(1)));
     let spans = tokio::time::timeout(TIME_MAX, told.recv()).await;
-    assert_eq!(spans.expect("it is told").unwrap()[0].name, "broadcast");
+    assert_eq!(
+        spans.expect("the span should be exported").unwrap()[0].name,
+        "broadcast"
+    );
 }

@@ -1,4 +1,4 @@
-//! What readers cost in memory: blocks on their way, and reads from the disk.
+//! Tests of reader memory usage: in-flight blocks and disk reads.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,7 +13,7 @@ use crate::api::deliver::source::Source;
 use crate::metrics::Gauge;
 use crate::processor::Rules;
 
-/// The channels of a node whose disk hangs until it may go on.
+/// Channels whose disk reads block until the test releases them.
 struct SlowDisk {
     manager: Arc<Manager>,
     reads: Arc<Reads>,
@@ -22,7 +22,7 @@ struct SlowDisk {
 #[derive(Default)]
 struct Reads {
     going_on: AtomicUsize,
-    /// The most at a time.
+    /// Peak number of concurrent reads.
     most: AtomicUsize,
     may_end: watch::Sender<bool>,
 }
@@ -60,11 +60,11 @@ impl Source for SlowSource {
         end: BlockNumber,
     ) -> BoxFuture<'static, Result<Vec<SealedBlock>, ReadError>> {
         let (read, reads) = (self.source.read(first, end), Arc::clone(&self.reads));
-        // Like a thread, it goes on whether somebody waits for it or not.
+        // Like a thread, the read continues even if the caller stops waiting.
         let reading = tokio::spawn(async move {
             let going_on = reads.going_on.fetch_add(1, Ordering::Relaxed) + 1;
             reads.most.fetch_max(going_on, Ordering::Relaxed);
-            // Its sender is here.
+            // Cannot fail: `reads` owns the sender.
             let _ = reads.may_end.subscribe().wait_for(|may_end| *may_end).await;
             reads.going_on.fetch_sub(1, Ordering::Relaxed);
             read.await
@@ -74,7 +74,7 @@ impl Source for SlowSource {
 }
 
 #[tokio::test]
-async fn reads_for_clients_that_have_gone_count_until_they_end() {
+async fn reads_of_disconnected_clients_count_until_finished() {
     let mut world = World::with_blocks(1).await;
     let reads = Arc::new(Reads::default());
     world.service.channels = Arc::new(SlowDisk {
@@ -107,7 +107,7 @@ async fn reads_for_clients_that_have_gone_count_until_they_end() {
 }
 
 #[tokio::test]
-async fn a_block_that_there_is_no_room_for_comes_in_parts() {
+async fn block_exceeding_the_budget_is_sent_in_parts() {
     let mut world = World::with_blocks(0).await;
     world.service.memory = MemoryBudget::new(0, Gauge::default());
     let long = "x".repeat(80_000);
@@ -130,7 +130,7 @@ async fn a_block_that_there_is_no_room_for_comes_in_parts() {
 }
 
 #[tokio::test]
-async fn a_reader_that_stalls_is_given_no_more_than_its_share() {
+async fn stalled_reader_is_limited_to_its_share() {
     let mut world = World::with_blocks(0).await;
     let gauge = Gauge::default();
     world.service.memory = MemoryBudget::new(0, gauge.clone());

@@ -32,7 +32,7 @@ struct World {
 }
 
 impl World {
-    /// The channel has this many blocks after the genesis block.
+    /// Creates the channel with `count` blocks after the genesis block.
     async fn with_blocks(count: usize) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let opened = Manager::open(&LedgerOptions::at(folder.path()), testing::node());
@@ -90,7 +90,7 @@ impl World {
         Call { requests, response }
     }
 
-    /// One request, half-closed.
+    /// Sends one request and half-closes the stream.
     async fn ask(&self, request: Bytes) -> (Vec<u64>, i32) {
         let call = self.call();
         call.requests.send(codec::framed(&request)).unwrap();
@@ -161,7 +161,7 @@ fn range(start: Position, stop: Position) -> SeekInfo {
 }
 
 #[tokio::test]
-async fn requests_that_cannot_be_served_get_their_status_and_no_block() {
+async fn invalid_requests_get_a_status_and_no_block() {
     let world = World::with_blocks(1).await;
     let refused = |status: i32| (Vec::<u64>::new(), status);
     let all = range(oldest(), newest());
@@ -183,14 +183,14 @@ async fn requests_that_cannot_be_served_get_their_status_and_no_block() {
 }
 
 #[tokio::test]
-async fn a_stranger_with_a_bad_position_is_forbidden_first() {
+async fn authorization_is_checked_before_the_seek_position() {
     let world = World::with_blocks(0).await;
     let request = testing::seek(&testing::stranger(), "ch", &SeekInfo::default());
     assert_eq!(world.ask(request).await, (vec![], 403));
 }
 
 #[tokio::test]
-async fn positions_give_their_blocks_and_success() {
+async fn valid_positions_return_blocks_and_success() {
     let world = World::with_blocks(40).await;
     let all: Vec<u64> = (0..=40).collect();
     assert_eq!(world.seek(&range(oldest(), newest())).await, (all, 200));
@@ -201,7 +201,7 @@ async fn positions_give_their_blocks_and_success() {
 }
 
 #[tokio::test]
-async fn failing_instead_of_waiting_is_not_found_after_the_blocks_there_are() {
+async fn fail_if_not_ready_returns_not_found_after_existing_blocks() {
     let world = World::with_blocks(2).await;
     let mut info = range(oldest(), at(u64::MAX));
     info.behavior = SeekBehavior::FailIfNotReady as i32;
@@ -240,7 +240,7 @@ async fn pipelined_requests_are_served_one_after_another() {
 }
 
 #[tokio::test]
-async fn headers_alone_leave_out_the_data_of_data_blocks_only() {
+async fn header_only_mode_strips_data_except_from_config_blocks() {
     let world = World::with_blocks(1).await;
     let call = world.call();
     let mut info = range(oldest(), newest());
@@ -304,7 +304,7 @@ async fn with_mutual_tls_a_request_must_name_the_certificate() {
 }
 
 #[tokio::test]
-async fn an_old_request_is_refused() {
+async fn stale_request_is_rejected() {
     let mut world = World::with_blocks(0).await;
     world.service.time_window = Duration::ZERO;
     let request = testing::seek(&testing::client(), "ch", &range(oldest(), newest()));
@@ -313,7 +313,7 @@ async fn an_old_request_is_refused() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_ends_its_waiting_stream() {
+async fn client_disconnect_ends_a_waiting_stream() {
     let world = World::with_blocks(0).await;
     let readers = world.manager.get("ch").unwrap();
     let view = Arc::downgrade(readers.view().unwrap());

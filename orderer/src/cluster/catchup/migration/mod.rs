@@ -1,5 +1,5 @@
-//! Proves blocks from before a migration to BFT. Their single signature proves nothing once members may be faulty, so they must
-//! be ancestors of a trusted block: the join block, the block after a gap, or a block that a quorum has signed.
+//! Verifies blocks from before a migration to BFT. A single signature is insufficient once members may be Byzantine, so
+//! these blocks must be ancestors of a trusted block: the join block, the block after a gap, or a quorum-signed block.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::link::{Link, within};
 use super::plan::{Limits, SourceError};
 use super::report;
 
-/// How long to wait for late sources once more have answered than may be faulty.
+/// How long to wait for the remaining sources once more than f have responded.
 const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long sources may take to prove a migration, which needs a few requests for each config block.
 const PROOF_TIMEOUT: Duration = Duration::from_mins(1);
@@ -57,7 +57,7 @@ pub(super) async fn discover(links: &[Arc<Link>], chain: &ChainVerifier, limits:
     }
 }
 
-/// Only BFT names signers by number.
+/// Only BFT blocks identify signers by number.
 fn looks_like_bft(sealed: &SealedBlock) -> bool {
     let decoded = sealed.decode().ok();
     let slot = decoded.and_then(|decoded| block::metadata(&decoded, SLOT_SIGNATURES).ok());
@@ -78,7 +78,7 @@ async fn first_quorum_block(
     passed.ok()?.first_quorum?.tip()
 }
 
-/// Waits until some source has shown the headers that `ancestry` needs to check block `next`.
+/// Waits until a source has provided the headers that `ancestry` needs to verify block `next`.
 pub(super) async fn trace(links: &[Arc<Link>], ancestry: &mut Ancestry, next: BlockNumber, limits: Limits) {
     let mut is_first_round = true;
     while ancestry.needs_trace(next) {

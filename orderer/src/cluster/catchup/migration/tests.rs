@@ -21,14 +21,14 @@ struct Members {
     first: Member,
     /// The real chain up to block 40.
     migrated: SignedChain,
-    /// Blocks 1 to 39 are of Raft, block 40 migrates, and blocks 41 and 42 are of BFT.
+    /// Blocks 1 to 39 are Raft blocks, block 40 migrates, and blocks 41 and 42 are BFT blocks.
     real: Vec<SealedBlock>,
-    /// Blocks of Raft that one member has made.
+    /// Raft blocks forged by one member.
     forged: Vec<SealedBlock>,
 }
 
 impl Members {
-    /// All serve the real chain.
+    /// Starts members that all serve the real chain.
     async fn start() -> Self {
         let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
         for _ in 0..4 {

@@ -1,4 +1,4 @@
-//! Plans which source sends which blocks, and which one pauses. Pure: time is an argument.
+//! Assigns block ranges to sources and backs off from failing sources. Pure: time is an argument.
 //!
 //! ```text
 //! height, block, failed, verified, durable ──> Plan ──> poll: Probe, Open, Read, Close, Redial, Verify, Report
@@ -7,19 +7,20 @@
 //! | module | holds |
 //! |---|---|
 //! | [`source`] | the state of one source |
-//! | `newest` | when a search for the newest block ends |
+//! | `newest` | termination of the search for the newest block |
 //! | `ranges` | which blocks are missing, and which source sends them |
 //!
-//! Sources send ranges of blocks in parallel ([`Action::Open`] with a last block). Each block is read by itself
-//! ([`Action::Read`]), so that the received ones stay within a bound. They may come in any order, and are verified in theirs
-//! ([`Action::Verify`]). A plan that follows the channel has one stream more, the *tail*: without an end, from a source with
-//! no more blocks than this node. Other sources are asked for their heights now and then, which shows a stalled tail.
+//! Sources send block ranges in parallel ([`Action::Open`] with a last block). Blocks are read one at a time
+//! ([`Action::Read`]) to bound memory use. They may arrive in any order and are verified in sequence
+//! ([`Action::Verify`]). A plan that follows the channel has one additional, open-ended stream, the *tail*, from a
+//! source with no more blocks than this node. The other sources are probed periodically for their heights to detect a
+//! stalled tail.
 //!
-//! A source that sends a wrong or invalid block loses all of its unverified ones, and pauses; the longer, the more often
-//! that happens. No source is given up.
+//! If a source sends an unexpected or invalid block, all its unverified blocks are discarded and it is retried with
+//! increasing backoff. No source is abandoned permanently.
 //!
-//! Received blocks that are not durable stay within [`Limits::buffer_bytes`], but for one block from each source whose size
-//! was underestimated, and the block that all others wait for.
+//! Received blocks that are not yet durable stay within [`Limits::buffer_bytes`], except for one underestimated block
+//! per source and the head-of-line block.
 
 mod newest;
 mod ranges;
@@ -36,12 +37,12 @@ use crate::cause::cause;
 use source::{Source, State};
 pub use source::{SourceError, SourceId};
 
-/// Most blocks that are verified at once.
+/// Maximum number of blocks in one verification batch.
 const RUN_BLOCKS_MAX: usize = 64;
-/// Most bytes of blocks that are verified at once, without the last one.
+/// Maximum size of a verification batch, excluding its last block.
 const RUN_BYTES_MAX: usize = 4 << 20;
 
-/// Longest pause between two polls, even if the plan has nothing to do.
+/// Maximum interval between polls, even if the plan is idle.
 const WAKE_PAUSE_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +53,7 @@ pub struct Limits {
     pub block_bytes_max: usize,
     /// How long a source may be silent during a request: `General.Cluster.ReplicationPullTimeout`.
     pub pull_timeout: Duration,
-    /// Longest pause before an honest source is tried again: `General.Cluster.ReplicationRetryTimeout`.
+    /// Maximum backoff before an honest source is retried: `General.Cluster.ReplicationRetryTimeout`.
     pub retry_pause: Duration,
     /// How often other sources are asked for their heights while one is followed.
     pub compare_pause: Duration,
@@ -62,9 +63,10 @@ pub struct Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
     Through(BlockNumber),
-    /// Once no source has more valid blocks, or none came for the pull timeout: a source may claim any height.
+    /// Done when no source has more valid blocks, or none has arrived within the pull timeout, since a source may claim
+    /// any height.
     Newest,
-    /// Never: it follows the channel.
+    /// Never done: the plan follows the channel.
     Follow,
 }
 
@@ -73,9 +75,9 @@ pub enum Goal {
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum Action {
-    /// Ask for its height; report with [`Plan::says_height`] or [`Plan::failed`].
+    /// Request the source's height; report with [`Plan::says_height`] or [`Plan::failed`].
     Probe(SourceId),
-    /// Open a stream of blocks `first` to `last`; without `last`, of all from `first` on.
+    /// Open a stream of blocks `first` to `last`, open-ended if `last` is `None`.
     Open {
         source: SourceId,
         first: BlockNumber,
@@ -83,15 +85,15 @@ pub enum Action {
     },
     /// Read the next block of its stream; report with [`Plan::block`] or [`Plan::failed`].
     Read(SourceId),
-    /// Cancel what it is doing.
+    /// Cancel the source's current request.
     Close(SourceId),
-    /// Use new connections from now on.
+    /// Discard the source's connections.
     Redial(SourceId),
     /// Verify blocks that follow the last verified ones; report with [`Plan::verified`].
     Verify(Vec<SealedBlock>),
-    /// Its block does not follow the chain: find out whether it has another one.
+    /// The source's block does not extend the chain: check for a fork.
     FindFork(SourceId),
-    /// Log a change: the new fault of a source, or none once it works again.
+    /// Log a source's new fault, or its recovery (`None`).
     Report(SourceId, Option<SourceError>),
 }
 
@@ -113,21 +115,21 @@ pub struct Plan {
     /// The lowest block that was not received.
     missing: BlockNumber,
     received: BTreeMap<BlockNumber, UnverifiedBlock>,
-    /// From number `next` on.
+    /// The blocks being verified, starting at `next`.
     verifying: Vec<UnverifiedBlock>,
     /// Bytes of received blocks that are not durable.
     held_bytes: usize,
     /// Average size of recent blocks, to estimate the next ones.
     block_bytes: usize,
-    /// When the last valid block came; at first, when the plan began. None before that.
+    /// Time of the last valid block, initially the plan's start time. `None` before the start.
     progress: Option<Duration>,
-    /// Whether the newest block is here, for [`Goal::Newest`].
+    /// Whether the newest block has been fetched, for [`Goal::Newest`].
     has_newest: bool,
     actions: Vec<Action>,
 }
 
 impl Plan {
-    /// For a channel with `height` blocks and `sources` other orderers.
+    /// Creates a plan for a channel with `height` blocks and `sources` other orderers.
     pub fn new(limits: Limits, goal: Goal, height: Height, sources: usize) -> Self {
         Self {
             limits,
@@ -154,7 +156,7 @@ impl Plan {
         }
     }
 
-    /// Number of verified blocks, with those from before.
+    /// Number of verified blocks, including those already in the ledger.
     pub fn height(&self) -> Height {
         Height(self.next.0)
     }
@@ -175,7 +177,7 @@ impl Plan {
         heights.max().unwrap_or_default()
     }
 
-    /// Reports the answer to a probe.
+    /// Reports the result of a height probe.
     pub fn says_height(&mut self, id: SourceId, height: Height, now: Duration) {
         let compare = self.tail().map(|_| self.limits.compare_pause);
         let pause_max = self.limits.retry_pause;
@@ -191,7 +193,7 @@ impl Plan {
                     Some(pause) => source.probe_at = now.saturating_add(pause),
                     None => source.plan_probe(pause_max, now),
                 }
-                // A source without new blocks cannot prove itself by a block.
+                // A source with no new blocks cannot clear its fault by sending a valid block.
                 if height.0 <= self.missing.0 && source.is_good() {
                     self.actions.push(Action::Report(id, None));
                 }
@@ -228,7 +230,7 @@ impl Plan {
         self.keep(UnverifiedBlock { block, from: id });
     }
 
-    /// Reports a failure: the source pauses, and its request ends.
+    /// Reports a failure, which cancels the source's request and starts its backoff.
     pub fn failed(&mut self, id: SourceId, trouble: SourceError, now: Duration) {
         let Some(source) = self.sources.get_mut(id.0) else {
             return;
@@ -248,8 +250,8 @@ impl Plan {
         }
     }
 
-    /// Reports a verification: the first `good` blocks are valid and given to the ledger. `fault` is that of the next
-    /// one; without it, the rest must be verified again.
+    /// Reports a verification result: the first `good` blocks are valid and were submitted to the ledger. `fault` is
+    /// the error of the next block; if it is `None`, the rest must be verified again.
     pub fn verified(&mut self, good: usize, fault: Option<String>, now: Duration) {
         let run = std::mem::take(&mut self.verifying);
         if good > 0 {
@@ -282,7 +284,7 @@ impl Plan {
         self.held_bytes = self.held_bytes.saturating_sub(bytes);
     }
 
-    /// The actions at `now`, to be carried out in this order.
+    /// Returns the actions due at `now`, in execution order.
     pub fn poll(&mut self, now: Duration) -> Vec<Action> {
         self.expire(now);
         self.end_overtaken(now);
@@ -294,7 +296,7 @@ impl Plan {
         std::mem::take(&mut self.actions)
     }
 
-    /// When to call [`poll`](Self::poll) again if nothing is reported before; later than `now`.
+    /// Returns the time, later than `now`, at which to call [`poll`](Self::poll) if no event occurs first.
     pub fn wake(&self, now: Duration) -> Duration {
         let pull_timeout = self.limits.pull_timeout;
         let due = self.sources.iter().flat_map(|source| match &source.state {
@@ -311,7 +313,7 @@ impl Plan {
         later.unwrap_or(at_most).min(at_most)
     }
 
-    /// Keeps a received block, unless there is one already.
+    /// Buffers a received block unless it is a duplicate.
     fn keep(&mut self, received: UnverifiedBlock) {
         let number = received.block.number();
         let is_here = number < self.next
@@ -347,7 +349,7 @@ impl Plan {
         }
     }
 
-    /// Ends requests that take too long, and pauses that are over.
+    /// Expires timed-out requests and elapsed backoffs.
     fn expire(&mut self, now: Duration) {
         let pull_timeout = self.limits.pull_timeout;
         for id in (0..self.sources.len()).map(SourceId) {
@@ -372,14 +374,15 @@ impl Plan {
         }
     }
 
-    /// The fault of a source that was silent for the pull timeout. One that follows the channel may be silent, unless
-    /// there are more blocks than it has sent.
+    /// Returns the fault of a source that was silent for the pull timeout. The tail may be silent unless it has fallen
+    /// behind.
     fn late(&self, id: SourceId) -> Option<SourceError> {
         let fetch = self.sources[id.0].fetch()?;
         if fetch.last.is_some() {
             return Some(SourceError::Stalled(self.limits.pull_timeout));
         }
-        // Only verified blocks count: by a mere claim, a liar could end the streams of honest sources.
+        // Only verified blocks count; otherwise a Byzantine source could close the streams of honest sources by
+        // claiming a false height.
         let (has, other) = (Height(fetch.next.0), self.height());
         (other > has).then_some(SourceError::Behind { has, other })
     }

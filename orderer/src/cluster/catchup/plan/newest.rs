@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Goal, Plan};
 
 impl Plan {
-    /// Ends a search for the newest block once nobody has more, or nothing has come of what they claim.
+    /// Ends the search for the newest block once no source has more blocks, or the claimed blocks fail to arrive.
     pub(super) fn look_for_newest(&mut self, now: Duration) {
         self.progress.get_or_insert(now);
         let is_verifying = !self.verifying.is_empty() || self.received.contains_key(&self.next);
@@ -14,7 +14,7 @@ impl Plan {
         self.has_newest = !is_verifying && (is_over || nobody_has_more());
     }
 
-    /// When a search for the newest block ends without another one.
+    /// Returns the deadline for the next block in a search for the newest block.
     pub(super) fn newest_due(&self) -> Option<Duration> {
         let since = self.progress.filter(|_| self.goal == Goal::Newest)?;
         Some(since.saturating_add(self.limits.pull_timeout))

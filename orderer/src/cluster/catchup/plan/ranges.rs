@@ -9,15 +9,15 @@ use super::{Action, Goal, Plan, SourceError, SourceId};
 
 /// Assumed size of a block before the first one was received.
 pub(super) const BLOCK_BYTES_GUESS: usize = 64 << 10;
-/// Most blocks in one request.
+/// Maximum number of blocks per request.
 const RANGE_BLOCKS_MAX: u64 = 1024;
-/// How long another source must report more blocks than the followed one has sent before that counts: new blocks reach
-/// all sources by themselves.
+/// Grace period before another source's greater height counts against the tail, since new blocks normally reach every
+/// source shortly.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
-/// After this fraction of the pull timeout, the block that all others wait for is requested from a second source.
+/// After this fraction of the pull timeout, the head-of-line block is also requested from a second source.
 const HEDGE_PART: u32 = 5;
 
-/// Blocks from the first to the last, both included.
+/// An inclusive range of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Range {
     first: BlockNumber,
@@ -25,7 +25,8 @@ struct Range {
 }
 
 impl Plan {
-    /// Ends streams whose blocks all came from other sources. A silent one has stalled; others were only slower.
+    /// Closes streams whose blocks were all received from other sources. A silent source counts as stalled; a merely
+    /// slower source does not.
     pub(super) fn end_overtaken(&mut self, now: Duration) {
         for id in (0..self.sources.len()).map(SourceId) {
             let Some(fetch) = self.sources[id.0].fetch() else {
@@ -44,7 +45,7 @@ impl Plan {
         }
     }
 
-    /// Gives every idle source something to send.
+    /// Assigns a range to each idle source.
     pub(super) fn hand_out(&mut self, now: Duration) {
         if self.is_done() {
             return;
@@ -63,7 +64,7 @@ impl Plan {
         self.free_head(now);
     }
 
-    /// If the buffer is full of later blocks and the source of the next one waits for memory, cancels its request.
+    /// Cancels a source's request if the buffer is full of later blocks and that source is needed for the next block.
     fn free_head(&mut self, now: Duration) {
         let stuck = self.missing == self.next && !self.is_covered(self.next) && self.is_all_waiting();
         if !stuck || self.reading_count() > 0 {
@@ -83,8 +84,8 @@ impl Plan {
         }
     }
 
-    /// Opens the stream that follows the channel, at a source with no more blocks than this node. Ends one that starts
-    /// above a gap which no other source fills.
+    /// Opens the tail stream at a source with no more blocks than this node. Closes a tail that starts above a gap that
+    /// no other source is filling.
     fn tend_tail(&mut self, now: Duration) {
         let (missing, tail) = (self.missing, self.tail());
         if let Some(id) = tail {
@@ -127,7 +128,7 @@ impl Plan {
         });
     }
 
-    /// What an idle source should send: blocks that no source sends, or else those that all others wait for.
+    /// Picks a range for an idle source: unassigned blocks, or else the head-of-line blocks.
     fn range_for(&self, id: SourceId, now: Duration) -> Option<Range> {
         let source = &self.sources[id.0];
         let last = source.height.tip()?;
@@ -180,7 +181,7 @@ impl Plan {
         Some(Range { first, last })
     }
 
-    /// Small enough that a few ranges for each source fit into the buffer.
+    /// Returns a range length small enough for several ranges per source to fit in the buffer.
     fn blocks_of_range(&self, per_block: usize) -> u64 {
         let at_work = self.sources.iter().filter(|source| source.height.0 > self.next.0);
         let parts = 2 * at_work.count().max(1);
@@ -188,7 +189,7 @@ impl Plan {
         (blocks as u64).clamp(1, RANGE_BLOCKS_MAX)
     }
 
-    /// The blocks that all others wait for, if their source is slow: a second one sends them too.
+    /// Returns the head-of-line range if its source is slow, so that a second source can send it too.
     fn hedge(&self, last: BlockNumber, now: Duration) -> Option<Range> {
         let slow = |fetch: &&Fetch| {
             fetch.covers(self.missing)
@@ -222,7 +223,7 @@ impl Plan {
         covering.filter_map(|fetch| fetch.last).max()
     }
 
-    /// Asks idle sources for their heights when it is time.
+    /// Probes the heights of idle sources that are due.
     pub(super) fn probe(&mut self, now: Duration) {
         if self.is_done() {
             return;

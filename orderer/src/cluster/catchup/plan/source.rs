@@ -1,4 +1,4 @@
-//! The plan's state of one source: what it reports, what it is doing, and how far it is trusted.
+//! Per-source state of a plan: reported height, current activity and failure history.
 
 use std::time::Duration;
 
@@ -7,13 +7,14 @@ use sdk::Backoff;
 
 use crate::cause::{BoxedError, Cause, cause};
 
-/// Pause after the first failure of a source; it doubles with each further one.
+/// Backoff after a source's first failure; it doubles with each further failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Longest pause of a source that has lied.
+/// Maximum backoff for a misbehaving source.
 const BAD_SOURCE_BACKOFF_MAX: Duration = Duration::from_mins(1);
-/// Failures in a row after which a source counts as one without blocks, if the first may be that of an old connection.
+/// Consecutive failures after which a source is assumed to have no blocks, if the first failure may be due to a stale
+/// connection.
 const VAIN_TRIES: u32 = 2;
-/// First pause before a source without new blocks is asked for its height again.
+/// Initial delay before a source without new blocks is probed again.
 const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,54 +25,54 @@ pub struct SourceId(pub usize);
 pub enum SourceError {
     #[error("{0}")]
     Unreachable(#[source] Cause),
-    /// It refuses to serve this node.
-    #[error("it answers FORBIDDEN: this node may not read the channel")]
+    /// The source denies this node access.
+    #[error("the source returned FORBIDDEN: this node may not read the channel")]
     Forbidden,
-    /// It does not serve the channel, or lacks the block.
-    #[error("it answers NOT_FOUND: it does not serve the channel, or has no such block")]
+    /// The source does not serve the channel, or lacks the block.
+    #[error("the source returned NOT_FOUND: it does not serve the channel, or has no such block")]
     NotFound,
-    /// It answered with another status.
-    #[error("it answers {0}")]
+    /// The source returned any other status.
+    #[error("the source returned {0}")]
     Status(&'static str),
     #[error("{0}")]
     Broken(#[source] Cause),
-    /// It ended a stream before the last requested block.
-    #[error("it ended the stream early")]
+    /// The stream ended before the last requested block.
+    #[error("the source closed the stream early")]
     EndedEarly,
-    /// It sent nothing for this time.
-    #[error("it sent nothing for {} ms", .0.as_millis())]
+    /// The source was silent for this duration.
+    #[error("the source sent nothing for {} ms", .0.as_millis())]
     Stalled(Duration),
-    #[error("it has {has} blocks where another has {other}")]
+    #[error("the source is behind: it has {has} blocks, but another source has {other}")]
     Behind {
-        /// Blocks that it has sent.
+        /// Number of blocks that the source has sent.
         has: Height,
         /// Height that another source reports.
         other: Height,
     },
-    /// It reports fewer blocks than before.
-    #[error("it says that it has {says} blocks and said {said} before")]
+    /// The source's reported height decreased.
+    #[error("the source reports height {says} after previously reporting {said}")]
     WentBack {
-        /// Now.
+        /// The current height.
         says: Height,
-        /// Before.
+        /// The previous height.
         said: Height,
     },
-    /// It sent another block than the next one.
-    #[error("it sent block {got} where block {due} was due")]
+    /// The source sent a block out of order.
+    #[error("the source sent block {got}, expected block {due}")]
     OutOfTurn {
         /// The expected block.
         due: BlockNumber,
         /// The received block.
         got: BlockNumber,
     },
-    /// It sent something else than a block, or too large a block.
-    #[error("it sent no usable block: {0}")]
+    /// The response is not a block, or the block is too large.
+    #[error("the source sent an unusable block: {0}")]
     Malformed(#[source] Cause),
-    /// It sent an invalid block.
+    /// The source sent an invalid block.
     #[error("{0}")]
     BadBlock(#[source] Cause),
-    /// It is this node.
-    #[error("it is this node")]
+    /// The source is this node.
+    #[error("the source is this node")]
     Itself,
 }
 
@@ -80,7 +81,7 @@ impl SourceError {
         Self::BadBlock(cause(error))
     }
 
-    /// True for faults that no honest orderer has.
+    /// Returns true for faults that an honest orderer never causes.
     pub fn is_lie(&self) -> bool {
         matches!(
             self,
@@ -100,12 +101,12 @@ impl SourceError {
         )
     }
 
-    /// True if the process at the other end may have ended since the connection was made, so that a new one works.
+    /// Returns true if the error may come from a stale connection to a restarted peer.
     fn may_be_of_old_connection(&self) -> bool {
         matches!(self, Self::Broken(_) | Self::EndedEarly)
     }
 
-    /// Whether both are the same fault for a reader of the log.
+    /// Returns whether both errors count as the same fault for logging.
     fn is_same_kind(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
@@ -117,7 +118,7 @@ pub(super) struct Fetch {
     pub(super) next: BlockNumber,
     /// The last requested block; none for the stream that follows the channel.
     pub(super) last: Option<BlockNumber>,
-    /// Since when the next block is awaited; none while nothing is read.
+    /// Start time of the pending read, if any.
     pub(super) reading: Option<Duration>,
     /// When its last block was received, or when it was requested.
     pub(super) progress: Duration,
@@ -131,7 +132,7 @@ pub(super) enum State {
         until: Duration,
     },
     Idle,
-    /// Reporting its height.
+    /// A height probe is in flight.
     Probing {
         until: Duration,
     },
@@ -141,17 +142,17 @@ pub(super) enum State {
 #[derive(Clone, Debug)]
 pub(super) struct Source {
     pub(super) state: State,
-    /// The height that it reports; 0 before it was asked and after a failure.
+    /// The reported height; 0 before the first probe and after a failure.
     pub(super) height: Height,
     /// When it was reported.
     pub(super) height_at: Duration,
     /// The highest height that it ever reported.
     height_max: Height,
-    /// When it is asked again, if it is idle then.
+    /// Time of the next probe, if the source is idle.
     pub(super) probe_at: Duration,
     /// Failures since its last valid block.
     strikes: u32,
-    /// Probes in a row without new blocks.
+    /// Consecutive probes that found no new blocks.
     vain_probes: u32,
     trouble: Option<SourceError>,
 }
@@ -170,7 +171,7 @@ impl Source {
         }
     }
 
-    /// Notes a reported height; false if it was higher before.
+    /// Records a reported height. Returns an error if the height decreased.
     pub(super) fn says(&mut self, height: Height, now: Duration) -> Result<(), SourceError> {
         let said = self.height_max;
         self.vain_probes = if height > said { 0 } else { self.vain_probes + 1 };
@@ -184,20 +185,20 @@ impl Source {
         Ok(())
     }
 
-    /// Notes that it has sent block `number`.
+    /// Records that the source sent block `number`.
     pub(super) fn has_sent(&mut self, number: BlockNumber) {
         self.height = self.height.max(Height::of_tip(number));
         self.height_max = self.height_max.max(self.height);
         self.vain_probes = 0;
     }
 
-    /// Notes a valid block. True if that ends a logged fault.
+    /// Records a valid block. Returns true if this clears a logged fault.
     pub(super) fn is_good(&mut self) -> bool {
         self.strikes = 0;
         self.trouble.take().is_some()
     }
 
-    /// Notes a failure. True if the fault is a new one.
+    /// Records a failure. Returns true if the kind of fault changed.
     pub(super) fn fail(&mut self, trouble: SourceError, retry_pause: Duration, now: Duration) -> bool {
         self.strikes = self.strikes.saturating_add(1);
         self.height = Height::EMPTY;
@@ -224,14 +225,14 @@ impl Source {
         Backoff::new(first, max).pause_after(self.strikes)
     }
 
-    /// Plans the next probe after the one that is sent now: the sooner, the more the last ones brought.
+    /// Schedules the next probe, backing off while probes find no new blocks.
     pub(super) fn plan_probe(&mut self, pause_max: Duration, now: Duration) {
         let pause =
             Backoff::new(PROBE_PAUSE_FIRST, pause_max).pause_after(self.vain_probes.saturating_add(1));
         self.probe_at = now.saturating_add(pause);
     }
 
-    /// Whether it has said, or shown by its failures, that it has nothing from block `next` on.
+    /// Returns whether the source's height or failures indicate that it cannot provide block `next` or later.
     pub(super) fn has_no_more(&self, next: BlockNumber) -> bool {
         if matches!(self.state, State::Fetching(_)) || self.height.0 > next.0 {
             return false;
@@ -272,7 +273,7 @@ impl Source {
 }
 
 impl Fetch {
-    /// True while `number` is still to come on this stream, which has an end.
+    /// Returns true if this bounded stream has yet to deliver block `number`.
     pub(super) fn covers(&self, number: BlockNumber) -> bool {
         self.last
             .is_some_and(|last| self.next <= number && number <= last)

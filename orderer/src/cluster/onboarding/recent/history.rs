@@ -15,21 +15,22 @@ use crate::cluster::catchup::link::{Link, within};
 use crate::cluster::catchup::verifier::requires_quorum;
 use crate::cluster::onboarding::error::ProofError;
 
-/// The blocks are held in memory until all are proven. This is enough for 500 configs behind blocks of 2 MB.
+/// Memory limit for blocks held until all are verified. Sufficient for 500 config blocks, each preceded by a 2 MB
+/// block.
 pub(super) const BYTES_MAX: usize = 1 << 30;
-/// Blocks before the tip that are searched for consenter metadata. The reference may write some without it
+/// Number of blocks before the tip to search for consenter metadata, which Fabric may omit from some blocks
 /// (`docs/spec/wire.md` §12).
 const LOOK_BACK_MAX: u64 = 16;
 
 pub(super) struct History {
     /// Ascending, from block 0 to the tip.
     pub(super) blocks: Vec<SealedBlock>,
-    /// Those that need only one signature: all but block 0 under Raft.
+    /// Blocks that need only one signature: under Raft, all except block 0.
     pub(super) signed_alone: Vec<SealedBlock>,
     pub(super) tip: SealedBlock,
     /// The config under which the tip was signed.
     pub(super) signers: Arc<Bundle>,
-    /// The config in force after it.
+    /// The config in effect after the tip.
     pub(super) config: Arc<Bundle>,
     /// The channel rejects duplicates, and the orderer lacks some of its [newest] blocks.
     pub(super) lacks_newest: bool,
@@ -63,7 +64,7 @@ async fn verify_off_task(genesis: &SealedBlock, later: Vec<SealedBlock>) -> Resu
     tokio::task::spawn_blocking(move || verify(genesis, later)).await?
 }
 
-/// From `tip` down to block 1, by the config block that each block names.
+/// Walks from `tip` back to block 1, following each block's last-config index.
 async fn walk_back(link: &Link, tip: BlockNumber) -> Result<Vec<SealedBlock>, ProofError> {
     let (mut blocks, mut bytes, mut at) = (Vec::new(), 0, tip);
     let mut looks_back = true;
@@ -78,11 +79,12 @@ async fn walk_back(link: &Link, tip: BlockNumber) -> Result<Vec<SealedBlock>, Pr
         }
         bytes += fetched.bytes().len();
         if bytes > BYTES_MAX {
-            return Err(too_large("config blocks and those before them"));
+            return Err(too_large("config blocks and their predecessors"));
         }
         looks_back &= tip.0 - at.0 < LOOK_BACK_MAX && !has_consenter_metadata(&fetched);
         let before = BlockNumber(at.0 - 1);
-        // The number decreases in each step, whatever the orderer answers. Block 1 tells two chains with one block 0 apart.
+        // The number decreases at each step regardless of the response. Block 1 distinguishes two chains with the same
+        // block 0.
         at = if looks_back {
             before
         } else {
@@ -107,7 +109,8 @@ fn verify(genesis: SealedBlock, later: Vec<SealedBlock>) -> Result<History, Proo
     };
     for block in later {
         let has_quorum = requires_quorum(&chain);
-        // Signatures do not name the channel, so a block without a link must name it in its envelopes.
+        // Signatures do not cover the channel ID, so a block without a hash link must name the channel in its
+        // envelopes.
         if has_quorum && block.number() > chain.next() && !is_in_channel(&block, &history.config) {
             return Err(HistoryError::OtherChannel {
                 number: block.number(),

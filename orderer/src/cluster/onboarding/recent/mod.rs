@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `history` | the blocks from one orderer, each verified under the config before it |
 //! | `newest` | on a BFT channel, also the blocks by which a member recognises duplicates |
-//! | `proof` | why the tip is the channel's, although one orderer alone may have signed it |
+//! | `proof` | proves that the tip belongs to the channel, even if it has a single signature |
 
 mod history;
 mod newest;
@@ -37,24 +37,25 @@ use crate::cluster::catchup::link::{Link, within};
 use crate::cluster::catchup::plan::SourceError;
 use crate::cluster::catchup::verifier::Anchor;
 
-/// Below the two minutes for which clients wait for the answer to a join.
+/// Shorter than the clients' two-minute join timeout.
 const TIME_MAX: Duration = Duration::from_secs(100);
-/// How long after the first answer those of other orderers are awaited, which may have more blocks.
+/// How long to wait after the first response for other orderers, which may have more blocks.
 const COMPARE_TIME: Duration = Duration::from_millis(500);
 
-/// What a ledger begins with.
+/// The initial blocks of a ledger.
 #[derive(Debug)]
 pub struct RecentBlocks {
     /// Ascending: blocks 0 and 1, each config block with the one before it, and the tip; on a BFT channel also the newest blocks.
     pub blocks: Vec<SealedBlock>,
-    /// The config in force after the tip.
+    /// The config in effect after the tip.
     pub config: Arc<Bundle>,
     /// The orderer lacks some of the newest blocks of a BFT channel, so another one is preferred.
     lacks_newest: bool,
 }
 
 impl RecentBlocks {
-    /// The blocks that a pruned ledger stores singly, and the consecutive ones with which its first segment begins.
+    /// Splits the blocks into those that a pruned ledger stores individually and the consecutive run that starts its
+    /// first segment.
     pub fn split(&self) -> (&[SealedBlock], &[SealedBlock]) {
         if !Requirements::for_config(&self.config).rejects_duplicates {
             return (&self.blocks, &[]);
@@ -98,7 +99,7 @@ struct Search<'a> {
     puller: &'a Arc<Puller>,
     join: &'a JoinBlock,
     at: Option<Anchor>,
-    /// Each reason, with the orderers that were of no use for it.
+    /// The failed orderers, grouped by reason.
     troubles: BTreeMap<String, Vec<String>>,
     /// The best result that lacks some of the newest blocks. It is used if no orderer has them.
     incomplete: Option<RecentBlocks>,
@@ -187,7 +188,7 @@ impl Search<'_> {
     }
 
     fn note(&mut self, link: &Link, error: &ProofError) {
-        // The next join must not find a broken connection.
+        // Do not leave a broken connection for the next join.
         link.reset();
         let address = link.endpoint().address.to_string();
         self.troubles.entry(error.to_string()).or_default().push(address);
@@ -197,15 +198,15 @@ impl Search<'_> {
         let troubles = self.troubles.iter();
         report.extend(troubles.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", "))));
         let next = if self.at.is_some() {
-            "compare number and hash with a node that you trust"
+            "compare the block number and hash with a node that you trust"
         } else {
-            "start a majority of the consenters, or vouch for a block with --at NUMBER@HASH"
+            "start a majority of the consenters, or specify a trusted block with --at NUMBER@HASH"
         };
         FetchError::Unproven { report, next }
     }
 }
 
-/// The next answer, and those that come right after it.
+/// Returns the next response and any that arrive shortly after it.
 async fn next_answers<T>(asked: &mut (impl Stream<Item = T> + Unpin)) -> Vec<T> {
     let mut answers = Vec::from_iter(asked.next().await);
     let end = Instant::now() + COMPARE_TIME;

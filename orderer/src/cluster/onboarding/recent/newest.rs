@@ -8,7 +8,7 @@ use crate::cluster::catchup::link::{Link, next, within};
 use crate::cluster::catchup::plan::SourceError;
 use crate::cluster::onboarding::error::ProofError;
 
-/// Most blocks in one request.
+/// Maximum number of blocks per request.
 const RANGE_BLOCKS_MAX: u64 = 1024;
 /// A range with more bytes is requested again in halves: older blocks may be far larger than newer ones.
 const RANGE_BYTES_MAX: usize = 2 * HISTORY_BYTES;

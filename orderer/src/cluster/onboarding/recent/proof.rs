@@ -1,4 +1,5 @@
-//! Proves that a verified block is the channel's. A Raft block has the signature of one orderer, and here no later block links to it.
+//! Proves that a verified block belongs to the channel. A Raft block has only one orderer's signature, and no later
+//! block is available to link to it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,7 +20,7 @@ use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::error::ProofError;
 
 pub(super) enum Proof {
-    /// An operator has named its hash.
+    /// An operator supplied the block's hash.
     Trusted,
     /// A quorum of BFT consenters has signed it.
     Signatures,
@@ -45,7 +46,8 @@ pub(super) async fn prove(
     at: Option<Anchor>,
 ) -> Result<Proof, ProofError> {
     let tip = &history.tip;
-    // After a migration any member could forge these, and gaps separate them from the tip. Every node keeps them.
+    // After a migration, any member could forge these blocks, and no hash chain links them to the tip. Every node
+    // retains them.
     if at.is_none() && Requirements::for_config(&history.signers).signature_quorum {
         for block in &history.signed_alone {
             by_majority(puller, block, &history.config).await?;
@@ -92,7 +94,7 @@ async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -
     })
 }
 
-/// The key of `member`, if it has `tip` too. It must name the same config block as well, which the hash does not cover.
+/// Returns the key of `member` if it also has `tip` with the same last-config index, which the hash does not cover.
 async fn confirm(
     puller: &Arc<Puller>,
     member: &Member,
@@ -102,7 +104,7 @@ async fn confirm(
     let key = TlsKey::of_pem(&member.server_tls_cert)?;
     let endpoint = endpoint_of(member, config).ok_or(ProofError::Address)?;
     let link = Link::new(Arc::clone(puller), endpoint, config.channel_id().clone());
-    // A consenter that lags behind answers when it has the block.
+    // A lagging consenter responds once it has the block.
     let asked = async { Ok((link.certificate().await?, link.header(tip.number()).await?)) };
     let answer = within(link.pull_timeout(), asked).await;
     let is_member = |shown: &[u8]| TlsKey::of_der(shown).is_ok_and(|shown| shown == key);

@@ -27,7 +27,7 @@ async fn join(block: &SealedBlock, at: Option<Anchor>) -> Result<RecentBlocks, F
 }
 
 #[tokio::test]
-async fn only_config_blocks_those_before_them_and_the_newest_ones_are_fetched() {
+async fn fetches_only_configs_their_predecessors_and_newest_blocks() {
     let (chain, served) = reconfigured(&[Fault::None]).await;
     let blocks = chain.blocks();
     let numbers = [0, 1, 19, 20, 21, 59, 60].into_iter().chain(83..100);
@@ -43,7 +43,7 @@ async fn only_config_blocks_those_before_them_and_the_newest_ones_are_fetched() 
 }
 
 #[tokio::test]
-async fn an_orderer_that_lies_is_passed_over_and_is_not_believed_alone() {
+async fn byzantine_orderer_is_skipped_and_never_trusted_alone() {
     let (chain, served) = reconfigured(&[Fault::Lies, Fault::None, Fault::Lies]).await;
     let blocks = chain.blocks();
     let found = join(&blocks[0], Some(anchor(&blocks[60]))).await.unwrap();
@@ -53,11 +53,11 @@ async fn an_orderer_that_lies_is_passed_over_and_is_not_believed_alone() {
         .await
         .unwrap_err()
         .to_string();
-    assert!(refused.starts_with("no recent block is proven"), "{refused}");
+    assert!(refused.starts_with("cannot verify any recent block"), "{refused}");
 }
 
 #[tokio::test]
-async fn what_does_not_fit_the_chain_is_refused_with_the_reason() {
+async fn mismatched_block_is_rejected_with_the_reason() {
     let (chain, _served) = orderers(5, &[Fault::None]).await;
     let other = chain.fork();
     other.reconfigure("9s");
@@ -69,11 +69,11 @@ async fn what_does_not_fit_the_chain_is_refused_with_the_reason() {
         hash: [7; 32],
     };
     for (join_block, at, reason) in [
-        (&blocks[0], Some(wrong(7)), "its block 7 has hash"),
+        (&blocks[0], Some(wrong(7)), "the orderer's block 7 has hash"),
         (
             &blocks[0],
             Some(wrong(70)),
-            "its newest block is 8, before block 70",
+            "the orderer's newest block is 8, but block 70 is required",
         ),
         (
             &blocks[5],
@@ -83,7 +83,7 @@ async fn what_does_not_fit_the_chain_is_refused_with_the_reason() {
         (
             &other.blocks()[5],
             Some(anchor(&blocks[8])),
-            "not among its config blocks",
+            "not among the orderer's config blocks",
         ),
         (&blocks[0], None, "only 0 of 0 consenters"),
     ] {

@@ -1,4 +1,4 @@
-//! Plans among random sources that lag, lie, stall and die, in simulated time.
+//! Simulation tests of plans against random lagging, Byzantine, stalled and crashing sources.
 
 mod world;
 
@@ -45,7 +45,7 @@ fn honest_sources_share_the_work_and_fill_the_ledger_in_order() {
 }
 
 #[test]
-fn whatever_the_others_do_good_blocks_get_in_once_and_in_order_and_nothing_bad_does() {
+fn only_valid_blocks_are_appended_despite_faulty_sources() {
     for seed in 0..300 {
         let mut world = World::random(seed);
         let last = BlockNumber(world.chain.len() as u64 - 1);
@@ -61,7 +61,7 @@ fn whatever_the_others_do_good_blocks_get_in_once_and_in_order_and_nothing_bad_d
 }
 
 #[test]
-fn a_channel_is_followed_whatever_the_others_do() {
+fn channel_is_followed_despite_faulty_sources() {
     for seed in 0..200 {
         let mut world = World::random(seed);
         world.grow_from(world.chain.len() / 2, Duration::from_millis(700));
@@ -78,10 +78,10 @@ fn a_channel_is_followed_whatever_the_others_do() {
 }
 
 #[test]
-fn whoever_searches_for_the_newest_block_again_finds_it_whatever_the_others_do() {
+fn repeated_search_finds_newest_block_despite_faulty_sources() {
     for seed in 0..300 {
         let mut world = World::random(seed);
-        // A search that several silent sources hold up ends early.
+        // A search delayed by several silent sources ends early.
         for _ in 0..5 {
             world.run(Goal::Newest, Duration::from_hours(2));
         }
@@ -96,7 +96,7 @@ fn whoever_searches_for_the_newest_block_again_finds_it_whatever_the_others_do()
 }
 
 #[test]
-fn a_height_that_is_merely_claimed_is_waited_for_no_longer_than_the_pull_timeout() {
+fn false_height_delays_at_most_the_pull_timeout() {
     let mut plan = Plan::new(limits(), Goal::Newest, Height(10), 2);
     let _ = plan.poll(Duration::ZERO);
     plan.says_height(SourceId(0), Height(10), Duration::ZERO);
@@ -112,7 +112,7 @@ fn a_height_that_is_merely_claimed_is_waited_for_no_longer_than_the_pull_timeout
 }
 
 #[test]
-fn nobody_is_waited_for_once_all_have_said_that_they_have_no_more() {
+fn search_ends_when_no_source_has_more_blocks() {
     let mut plan = Plan::new(limits(), Goal::Newest, Height(10), 2);
     let _ = plan.poll(Duration::ZERO);
     plan.says_height(SourceId(0), Height(10), Duration::ZERO);
@@ -124,7 +124,7 @@ fn nobody_is_waited_for_once_all_have_said_that_they_have_no_more() {
 }
 
 #[test]
-fn a_new_block_comes_without_being_asked_for() {
+fn new_block_arrives_without_polling() {
     let mut world = World::new(7, 50, &[Habit::Honest, Habit::Honest, Habit::Honest]);
     world.grow_from(40, Duration::from_secs(3));
     world.run(Goal::Follow, Duration::from_mins(2));
@@ -139,7 +139,7 @@ fn a_new_block_comes_without_being_asked_for() {
 }
 
 #[test]
-fn a_tail_that_falls_silent_is_changed_for_another() {
+fn stalled_tail_is_replaced() {
     let mut world = World::new(3, 60, &[Habit::SilentFrom(40), Habit::Honest]);
     world.grow_from(30, Duration::from_secs(1));
     world.run(Goal::Follow, Duration::from_mins(2));
@@ -149,7 +149,7 @@ fn a_tail_that_falls_silent_is_changed_for_another() {
 }
 
 #[test]
-fn a_liar_alone_gets_nothing_in_and_is_asked_ever_more_rarely() {
+fn byzantine_source_is_rejected_with_increasing_backoff() {
     let mut world = World::new(5, 100, &[Habit::Lies(100)]);
     world.run(Goal::Through(BlockNumber(99)), Duration::from_hours(1));
     assert_eq!(world.appended(), 1, "the genesis block that was there");
@@ -158,7 +158,7 @@ fn a_liar_alone_gets_nothing_in_and_is_asked_ever_more_rarely() {
 }
 
 #[test]
-fn a_source_says_what_is_wrong_with_it_once_and_when_it_is_good_again() {
+fn source_fault_and_recovery_are_reported_once() {
     let mut plan = Plan::new(limits(), Goal::Through(BlockNumber(9)), Height(1), 1);
     let id = SourceId(0);
     let refused = |plan: &mut Plan, now| {
@@ -202,7 +202,7 @@ fn a_source_says_what_is_wrong_with_it_once_and_when_it_is_good_again() {
 }
 
 #[test]
-fn a_source_that_goes_backwards_rests() {
+fn decreasing_height_triggers_backoff() {
     let mut plan = Plan::new(limits(), Goal::Follow, Height(10), 1);
     let (id, mut now) = (SourceId(0), Duration::ZERO);
     for (says, is_trouble) in [(8, false), (5, true)] {
@@ -215,7 +215,7 @@ fn a_source_that_goes_backwards_rests() {
 }
 
 #[test]
-fn a_block_too_large_or_out_of_turn_is_not_kept() {
+fn oversized_or_out_of_order_block_is_discarded() {
     let blocks = chain(1, 5);
     for (block, limit) in [(&blocks[2], 4 * MB), (&blocks[1], 10)] {
         let limits = Limits {

@@ -1,4 +1,4 @@
-//! Sources, a verifier and a disk in simulated time, all out of one seed.
+//! Simulated sources, verifier and disk, all driven by one seed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,23 +9,23 @@ use protos::{BlockNumber, Height, SealedBlock};
 use super::super::*;
 use super::limits;
 
-/// What a source is like. Numbers are percent of blocks, unless said otherwise.
+/// Behaviour of a source. Numbers are percentages of blocks unless stated otherwise.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Habit {
     Honest,
     /// Sends altered blocks.
     Lies(u64),
-    /// Never answers what it is asked.
+    /// Never responds to a request.
     Stalls(u64),
     /// Its stream breaks.
     Dies(u64),
-    /// Has fewer blocks than there are.
+    /// Is behind the chain's tip.
     Lags(u64),
-    /// Says that it has so many more.
+    /// Overstates its height by this many blocks.
     Boasts(u64),
-    /// Sends another number than the one due.
+    /// Sends a block with an unexpected number.
     Jumps(u64),
-    /// Sends nothing from this block on, although it says that it has them.
+    /// Sends nothing from this block onwards, but still reports the full height.
     SilentFrom(u64),
     Refuses,
 }
@@ -42,14 +42,14 @@ pub(super) struct World {
     random: u64,
     pub(super) chain: Vec<SealedBlock>,
     pub(super) habits: Vec<Habit>,
-    /// Blocks there are at the start, and the time between two new ones.
+    /// Initial number of blocks, and the interval between new blocks.
     growth: (usize, Duration),
     pub(super) now: Duration,
     events: BTreeMap<(Duration, u64), (u64, Event)>,
-    /// Counts up at each close; events of before are dropped.
+    /// Incremented on each close; events from earlier generations are dropped.
     generations: Vec<u64>,
     opened: Vec<(BlockNumber, Option<BlockNumber>)>,
-    /// Blocks asked for after there were all that exist: source and number.
+    /// Requests for blocks that do not exist yet: source and block number.
     waiting: Vec<(SourceId, u64, BlockNumber)>,
     ledger: Vec<(SealedBlock, Duration)>,
     held_max: usize,
@@ -132,7 +132,7 @@ impl World {
         Self::new(seed, blocks, &habits)
     }
 
-    /// Only `first` blocks are there at the start; another comes every `pause`.
+    /// Starts with `first` blocks and adds a block every `pause`.
     pub(super) fn grow_from(&mut self, first: usize, pause: Duration) {
         self.growth = (first, pause);
     }
@@ -152,7 +152,7 @@ impl World {
         (first as u64 + u64::try_from(grown).unwrap()).min(self.chain.len() as u64)
     }
 
-    /// When block `number` came to be.
+    /// Creation time of block `number`.
     fn born(&self, number: u64) -> Duration {
         let (first, pause) = self.growth;
         let after = u32::try_from((number + 1).saturating_sub(first as u64)).unwrap();
@@ -252,7 +252,7 @@ impl World {
                 self.waiting.push((id, generation, number));
             }
         }
-        // New blocks are events of their own.
+        // Each new block is a separate event.
         let existing = self.existing(self.now);
         if !self.waiting.is_empty() && existing < self.chain.len() as u64 {
             self.serial += 1;
@@ -323,13 +323,13 @@ impl World {
         self.ledger.len()
     }
 
-    /// From each new block's birth to its append.
+    /// Latency from each new block's creation to its append.
     pub(super) fn delays(&self) -> impl Iterator<Item = Duration> {
         let new = self.ledger.iter().enumerate().skip(self.growth.0);
         new.map(|(number, (_, at))| at.saturating_sub(self.born(number as u64)))
     }
 
-    /// What is held exceeds its bound by what was underestimated, no more than a block for each source.
+    /// Asserts that the buffer exceeded its limit by at most one underestimated block per source.
     pub(super) fn check_bound(&self, seed: u64) {
         let largest = self.chain.iter().map(|block| block.bytes().len()).max().unwrap();
         let bound = limits().buffer_bytes + (self.habits.len() + 1) * largest;
