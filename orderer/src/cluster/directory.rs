@@ -42,7 +42,7 @@ pub(super) enum AuthError {
 pub(super) struct Directory {
     channels: RwLock<HashMap<ChannelId, Callers>>,
     /// When each peer last called.
-    heard: Mutex<HashMap<CallerKey, Instant>>,
+    last_call: Mutex<HashMap<CallerKey, Instant>>,
     /// Peers that run another implementation.
     others: Mutex<HashSet<CallerKey>>,
 }
@@ -170,7 +170,7 @@ impl Directory {
 
     /// Records a call from the peer with `key` and immediately retries connections and streams to it. Ignores unknown
     /// keys.
-    pub(super) fn heard_of(&self, key: &CallerKey, now: Instant) {
+    pub(super) fn record_call(&self, key: &CallerKey, now: Instant) {
         if !self.knows(key) || !self.is_due(key, now) {
             return;
         }
@@ -184,12 +184,12 @@ impl Directory {
     }
 
     fn is_due(&self, key: &CallerKey, now: Instant) -> bool {
-        let mut heard = self.heard.lock();
-        let last = heard.get(key).copied();
+        let mut last_call = self.last_call.lock();
+        let last = last_call.get(key).copied();
         let due = last.is_none_or(|last| now.saturating_duration_since(last) >= LIVENESS_DEBOUNCE);
         if due {
-            heard.retain(|_, last| now.saturating_duration_since(*last) < LIVENESS_DEBOUNCE);
-            heard.insert(key.clone(), now);
+            last_call.retain(|_, last| now.saturating_duration_since(*last) < LIVENESS_DEBOUNCE);
+            last_call.insert(key.clone(), now);
         }
         due
     }

@@ -105,7 +105,7 @@ impl Step {
             return codec::refusal(&status, call);
         };
         let directory = &self.cluster.directory;
-        directory.heard_of(&key, Instant::now());
+        directory.record_call(&key, Instant::now());
         directory.runs(&key, is_other(request.headers()));
         // An unknown caller is rejected after its first message, which may not use the large-message budget.
         let bytes_max = if directory.knows(&key) {
@@ -183,7 +183,7 @@ impl Step {
         let proven = node_auth::authenticate(first.unwrap_or_default(), peer.session.as_ref(), directory);
         let (channel, key) =
             proven.map_err(|why| self.refuse(Refusal::access_denied(&why.to_string()), &origin))?;
-        directory.heard_of(&key, Instant::now());
+        directory.record_call(&key, Instant::now());
         peer.window.widen();
         messages.set_budget(self.budget_of(&key));
         Ok(Stream {
@@ -205,7 +205,7 @@ impl Step {
 
     /// Counts and logs a rejection, and returns the status that closes the stream.
     fn refuse(&self, refusal: Refusal, origin: &Origin) -> Status {
-        self.tell(&refusal, origin.address);
+        self.log_refusal(&refusal, origin.address);
         refusal.status
     }
 
@@ -218,7 +218,7 @@ impl Step {
         self.refuse(Refusal::broken(status, &origin.certificate), origin)
     }
 
-    fn tell(&self, refusal: &Refusal, address: SocketAddr) {
+    fn log_refusal(&self, refusal: &Refusal, address: SocketAddr) {
         let counters = self.cluster.counters();
         counters.count_refused(refusal.reason);
         let count = counters.refused(refusal.reason);
@@ -288,7 +288,7 @@ impl Stream {
     {
         let mut stopping = self.step.stopping.clone();
         let mut batch = Vec::new();
-        let mut looked_at = None;
+        let mut checked_at = None;
         let mut leaderless = None;
         loop {
             // The config may have changed. A `ViewChange` precedes the large messages on their stream, so they get a current limit.
@@ -302,7 +302,7 @@ impl Stream {
                 () = tasks::stop_begun(&mut stopping) => return Status::unavailable("the node is stopping"),
             };
             let half_closed = batch.is_empty() && read.is_ok();
-            self.look_at_certificate(&mut looked_at);
+            self.check_certificate(&mut checked_at);
             match self.take_all(&mut batch).await {
                 Ok(()) => {}
                 // The sender has already acknowledged these envelopes to its clients, so forward all received messages
@@ -397,10 +397,10 @@ impl Stream {
         }
     }
 
-    fn look_at_certificate(&self, looked_at: &mut Option<Instant>) {
+    fn check_certificate(&self, checked_at: &mut Option<Instant>) {
         let now = Instant::now();
-        if looked_at.is_none_or(|last| now.saturating_duration_since(last) >= CERTIFICATE_PAUSE) {
-            *looked_at = Some(now);
+        if checked_at.is_none_or(|last| now.saturating_duration_since(last) >= CERTIFICATE_PAUSE) {
+            *checked_at = Some(now);
             let whose = format!("client certificate of {}", self.origin.address.ip());
             let expiry = self.step.cluster.expiry();
             expiry.check(&self.origin.certificate, &whose);

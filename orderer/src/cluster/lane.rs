@@ -184,7 +184,7 @@ impl Lane {
     }
 
     /// Counts a task that serves this queue until the result is dropped.
-    pub(super) fn worked_off(&self) -> GaugeGuard {
+    pub(super) fn count_worker(&self) -> GaugeGuard {
         self.series.workers.count_one()
     }
 

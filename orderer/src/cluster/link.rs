@@ -41,7 +41,7 @@ use crate::metrics::{Gauge, Metrics};
 const GRPC: &str = "grpc";
 /// Ping interval and timeout. Fabric servers disconnect callers that ping more often.
 const PING_PAUSE: Duration = Duration::from_mins(1);
-const PING_TIME_MAX: Duration = Duration::from_secs(20);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Do not log shorter outages: the peer may be restarting.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 /// Backoff after a peer presents a key that does not match the config. Retrying cannot help and fills the peer's log:
@@ -76,9 +76,9 @@ pub(super) struct Shared {
     connections: Gauge,
     asking: mpsc::UnboundedSender<Arc<Lane>>,
     /// Notified when the peer calls, to cut the reconnect backoff short.
-    sign_of_life: Notify,
+    peer_called: Notify,
     /// Time of the peer's last call, which triggers a retry of the streams it closed.
-    heard: watch::Sender<Option<Instant>>,
+    last_call: watch::Sender<Option<Instant>>,
     /// Channels whose stream the peer has closed, until a later stream becomes stable.
     refused: Mutex<BTreeSet<ChannelId>>,
 }
@@ -116,8 +116,8 @@ impl Link {
             connections: parts.metrics.families().cluster.connections.clone(),
             metrics: parts.metrics,
             asking,
-            sign_of_life: Notify::new(),
-            heard: watch::Sender::new(None),
+            peer_called: Notify::new(),
+            last_call: watch::Sender::new(None),
             refused: Mutex::default(),
         });
         let running = LinkTask {
@@ -141,9 +141,9 @@ impl Link {
     /// Cuts the reconnect backoff short.
     pub(super) fn wake(&self) {
         if self.shared.is_down.load(Ordering::Relaxed) {
-            self.shared.sign_of_life.notify_one();
+            self.shared.peer_called.notify_one();
         }
-        self.shared.heard.send_replace(Some(Instant::now()));
+        self.shared.last_call.send_replace(Some(Instant::now()));
     }
 }
 
@@ -175,8 +175,8 @@ impl Shared {
     }
 
     /// When the peer last called.
-    pub(super) fn heard(&self) -> watch::Receiver<Option<Instant>> {
-        self.heard.subscribe()
+    pub(super) fn last_call(&self) -> watch::Receiver<Option<Instant>> {
+        self.last_call.subscribe()
     }
 }
 
@@ -249,11 +249,11 @@ impl LinkTask {
         self.pauses.reset();
         let after = self.failing_since.take().map(|since| since.elapsed());
         if let Some(after) = after.filter(|after| *after >= 2 * QUIET_TIME) {
-            self.tell_reached(after);
+            self.log_reconnected(after);
         }
     }
 
-    fn tell_reached(&self, after: Duration) {
+    fn log_reconnected(&self, after: Duration) {
         let text = format!("Connected to {} again", self.shared.target);
         let (messages, now) = (&self.shared.messages, std::time::Instant::now());
         if messages.admit_within(QUIET_TIME, text.clone(), now).is_some() {
@@ -279,7 +279,7 @@ impl LinkTask {
         let pause = self.pauses.next().max(pause_min);
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            () = self.shared.sign_of_life.notified() => {}
+            () = self.shared.peer_called.notified() => {}
         }
         while let Ok(lane) = self.asked.try_recv() {
             self.lanes.push(lane);
@@ -334,7 +334,7 @@ impl LinkTask {
         loop {
             tokio::select! {
                 ended = connection.as_mut() => return closed(ended),
-                () = pings.as_mut() => return format!("ping timed out after {PING_TIME_MAX:?}"),
+                () = pings.as_mut() => return format!("ping timed out after {PING_TIMEOUT:?}"),
                 () = renewed.as_mut() => return "this node's TLS certificate has changed".to_owned(),
                 () = lasting.as_mut(), if !lasted => {
                     lasted = true;
@@ -377,7 +377,7 @@ async fn keep_alive(ping_pong: Option<PingPong>, each_time: impl Fn()) {
     loop {
         each_time();
         tokio::time::sleep(PING_PAUSE).await;
-        let pong = tokio::time::timeout(PING_TIME_MAX, ping_pong.ping(Ping::opaque()));
+        let pong = tokio::time::timeout(PING_TIMEOUT, ping_pong.ping(Ping::opaque()));
         match pong.await {
             Ok(Ok(_)) => {}
             // The connection reports its own fault.

@@ -47,7 +47,7 @@ pub(super) async fn serve(
     session: TlsSession,
     link: Arc<Shared>,
 ) -> Result<(), NoStreams> {
-    let _working = lane.worked_off();
+    let _working = lane.count_worker();
     let mut pauses = StreamPauses::new();
     loop {
         lane.wanted().await;
@@ -70,27 +70,28 @@ pub(super) async fn serve(
             }
         };
         lane.ended(true);
-        tell(&lane, &link, &reason);
-        pause(&mut pauses, began.elapsed(), link.heard()).await;
+        log_refusal(&lane, &link, &reason);
+        pause(&mut pauses, began.elapsed(), link.last_call()).await;
         lane.ready_again();
     }
 }
 
 /// Waits before reopening a stream that lasted `lived`. The delay is short if the peer has called recently, since it
 /// may be joining the channel.
-async fn pause(pauses: &mut StreamPauses, lived: Duration, mut heard: watch::Receiver<Option<Instant>>) {
-    let is_recent = |heard: &Option<Instant>| heard.is_some_and(|heard| heard.elapsed() < RECENT);
+async fn pause(pauses: &mut StreamPauses, lived: Duration, mut last_call: watch::Receiver<Option<Instant>>) {
+    let is_recent =
+        |last_call: &Option<Instant>| last_call.is_some_and(|last_call| last_call.elapsed() < RECENT);
     let shortest = StreamPauses::SHORTEST;
     tokio::time::sleep(shortest).await;
     let rest = pauses.next(lived).saturating_sub(shortest);
     tokio::select! {
         () = tokio::time::sleep(rest) => {}
-        Ok(_) = heard.wait_for(is_recent) => {}
+        Ok(_) = last_call.wait_for(is_recent) => {}
     }
 }
 
 /// Logs a rejection. No action is needed if the peer does not know the channel yet, or no longer knows this node.
-fn tell(lane: &Lane, link: &Shared, reason: &str) {
+fn log_refusal(lane: &Lane, link: &Shared, reason: &str) {
     let text = format!(
         "Stream to consenter {} at {} ended: {reason} channel={}",
         lane.to(),

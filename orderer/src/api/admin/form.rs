@@ -11,7 +11,7 @@ use http_body_util::BodyExt;
 
 use crate::cause::{BoxedError, Cause, cause};
 
-const BODY_TIME_MAX: Duration = Duration::from_secs(10);
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Number of excess bytes to drain from an oversized body so that the client can read the error response. Larger than
 /// any real join block.
@@ -73,7 +73,7 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), FormError> {
 
 /// Reads the whole body, enforcing the size limit and the timeout.
 async fn read(body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
-    match tokio::time::timeout(BODY_TIME_MAX, collect(body, body_bytes_max)).await {
+    match tokio::time::timeout(BODY_TIMEOUT, collect(body, body_bytes_max)).await {
         Ok(collected) => collected,
         Err(_) => Err(unreadable("i/o timeout")),
     }

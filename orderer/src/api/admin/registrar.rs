@@ -87,8 +87,8 @@ pub struct ConsensusInfo {
 impl ConsensusInfo {
     /// Formats a member for operators: its address, if known, and its ID.
     pub fn name(&self, id: ConsenterId) -> String {
-        let place = self.cluster.members.iter().position(|member| *member == id);
-        match place.and_then(|place| self.addresses.get(place)) {
+        let index = self.cluster.members.iter().position(|member| *member == id);
+        match index.and_then(|index| self.addresses.get(index)) {
             Some(address) => format!("{address} (member {id})"),
             None => format!("member {id}"),
         }

@@ -87,13 +87,13 @@ impl Broadcast {
             level,
             client: peer.remote_addr,
             trace_parent,
-            paced: self.paced(peer),
+            throttled: self.throttled(peer),
             _running: self.tasks.begin("broadcast stream", ""),
         };
         stream.serve(messages, call).await
     }
 
-    fn paced(&self, peer: &Peer) -> Option<ThrottledClient> {
+    fn throttled(&self, peer: &Peer) -> Option<ThrottledClient> {
         let throttle = self.throttle.clone()?;
         let client = Client::of_certificate(peer.certificate()?)?;
         Some(ThrottledClient { throttle, client })

@@ -31,7 +31,7 @@ impl Default for Refusals {
 impl Refusals {
     /// Logs a rejection for `client`, subject to the rate limit.
     pub fn tell(&self, refusal: &Refusal, client: SocketAddr) {
-        let Some(more) = self.news(refusal) else {
+        let Some(more) = self.admit_log(refusal) else {
             return;
         };
         let Refusal {
@@ -48,7 +48,7 @@ impl Refusals {
     }
 
     /// Returns the note about suppressed messages, or `None` if this rejection is suppressed too.
-    fn news(&self, refusal: &Refusal) -> Option<String> {
+    fn admit_log(&self, refusal: &Refusal) -> Option<String> {
         if refusal.status == WireStatus::ServiceUnavailable {
             let channel = refusal.channel.clone();
             return self
@@ -78,13 +78,15 @@ mod tests {
     #[test]
     fn unavailable_is_logged_once_and_client_errors_several_times() {
         let refusals = Refusals::default();
-        let told = |status, channel, times| {
+        let logged = |status, channel, times| {
             let refusal = refusal(status, channel);
-            (0..times).filter(|_| refusals.news(&refusal).is_some()).count()
+            (0..times)
+                .filter(|_| refusals.admit_log(&refusal).is_some())
+                .count()
         };
-        assert_eq!(told(WireStatus::ServiceUnavailable, "a", 3), 1);
-        assert_eq!(told(WireStatus::ServiceUnavailable, "b", 3), 1);
-        assert_eq!(told(WireStatus::BadRequest, "a", 1000), 5);
-        assert_eq!(told(WireStatus::BadRequest, "b", 1), 1);
+        assert_eq!(logged(WireStatus::ServiceUnavailable, "a", 3), 1);
+        assert_eq!(logged(WireStatus::ServiceUnavailable, "b", 3), 1);
+        assert_eq!(logged(WireStatus::BadRequest, "a", 1000), 5);
+        assert_eq!(logged(WireStatus::BadRequest, "b", 1), 1);
     }
 }

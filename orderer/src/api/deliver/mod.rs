@@ -228,11 +228,11 @@ impl Deliver {
         let source = self
             .channels
             .find(request.channel())
-            .inspect_err(|status| self.tell_unserved(&request, client, *status))?;
+            .inspect_err(|status| self.log_unserved(&request, client, *status))?;
         seek::Seek::begin(request, source, client.address, self)
     }
 
-    fn tell_unserved(&self, request: &SeekRequest, client: &Client, status: WireStatus) {
+    fn log_unserved(&self, request: &SeekRequest, client: &Client, status: WireStatus) {
         let status = status.as_str_name();
         if let Some(more) = self.refusals.admit(request.channel(), status) {
             let channel = Excerpt::name(request.channel());

@@ -34,7 +34,7 @@ use super::verifier::{Anchor, Verdict, VerifiedBlock, Verifier};
 use super::{Appender, fork, migration, report};
 
 /// Maximum number of log lines per second about fetched blocks.
-const BLOCKS_SAID_MAX: u32 = 5;
+const BLOCK_LOGS_MAX: u32 = 5;
 /// How often a fetch under Raft asks all sources whether the channel has migrated to BFT.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -125,7 +125,7 @@ struct WrittenBlock {
 struct Driver {
     job: Job,
     channel: ChannelId,
-    said: LogLimiter<()>,
+    block_log: LogLimiter<()>,
     began: Instant,
     plan: Plan,
     slots: Vec<Slot>,
@@ -149,7 +149,7 @@ impl Driver {
             plan: Plan::new(job.puller.limits(), job.goal, job.appender.tip().height, 0),
             job,
             channel,
-            said: LogLimiter::new(BLOCKS_SAID_MAX, Duration::from_secs(1)),
+            block_log: LogLimiter::new(BLOCK_LOGS_MAX, Duration::from_secs(1)),
             began: Instant::now(),
             slots: Vec::new(),
             steps: FuturesUnordered::new(),
@@ -212,7 +212,7 @@ impl Driver {
             let wake = self.began + self.plan.wake(now);
             tokio::select! {
                 Some(step) = self.steps.next() => self.stepped(step),
-                verdict = finished(&mut self.verifying) => self.judged(verdict),
+                verdict = finished(&mut self.verifying) => self.apply_verdict(verdict),
                 fork = finished(&mut self.comparing) => {
                     if let Some(fork) = fork {
                         return Err(fork.stops(self.job.appender.tip().next()));
@@ -341,7 +341,7 @@ impl Driver {
     }
 
     /// Submits valid blocks to the ledger and reports to the plan, unless a new config must be activated first.
-    fn judged(&mut self, (verifier, verdict): (Verifier, Verdict)) {
+    fn apply_verdict(&mut self, (verifier, verdict): (Verifier, Verdict)) {
         self.verifier = Some(verifier);
         let good = verdict.good.len();
         let fault = verdict.fault.map(|fault| fault.to_string());
@@ -352,7 +352,7 @@ impl Driver {
             received_bytes: bytes,
         } in verdict.good
         {
-            report::got(&self.channel, &block, &self.said);
+            report::got(&self.channel, &block, &self.block_log);
             let number = block.number();
             let appended = self.job.appender.append(block, config.clone());
             self.writes.push_back(
@@ -381,16 +381,16 @@ impl Driver {
         let Some(config) = written.config else {
             return Ok(true);
         };
-        let go_on = watcher.config_in_force(written.number, &config);
+        let should_continue = watcher.config_in_force(written.number, &config);
         if let Some((good, fault)) = self.held.take() {
             let now = self.now();
             self.plan.verified(good, fault, now);
         }
-        if go_on {
+        if should_continue {
             self.take_sources(&config);
             watcher.trouble(self.trouble());
         }
-        Ok(go_on)
+        Ok(should_continue)
     }
 }
 

@@ -197,19 +197,19 @@ fn one(position: Position) -> Seek {
 
 /// The next block of a stream; none at its end.
 pub async fn next(stream: &mut DeliverStream) -> Result<Option<SealedBlock>, SourceError> {
-    stream.next().await.map_err(trouble)
+    stream.next().await.map_err(source_error)
 }
 
 impl From<HistoryError> for SourceError {
     fn from(error: HistoryError) -> Self {
         match error {
-            HistoryError::Deliver(error) => trouble(error),
+            HistoryError::Deliver(error) => source_error(error),
             error => Self::bad_block(error),
         }
     }
 }
 
-fn trouble(error: DeliverError) -> SourceError {
+fn source_error(error: DeliverError) -> SourceError {
     match &error {
         DeliverError::Refused { status } => match Status::try_from(*status) {
             Ok(Status::Forbidden) => SourceError::Forbidden,

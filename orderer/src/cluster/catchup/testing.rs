@@ -194,8 +194,8 @@ impl Source for Served {
         first: BlockNumber,
         end: BlockNumber,
     ) -> BoxFuture<'static, Result<Vec<SealedBlock>, ReadError>> {
-        let place = |number: BlockNumber| usize::try_from(number.0).unwrap();
-        let range = place(first)..place(end).min(place(first) + 16);
+        let index = |number: BlockNumber| usize::try_from(number.0).unwrap();
+        let range = index(first)..index(end).min(index(first) + 16);
         let blocks = self.chain.blocks.lock()[range].to_vec();
         for block in &blocks {
             self.sent.lock().insert(block.number().0);
@@ -386,8 +386,8 @@ impl Appender for MemoryLedger {
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ledger::ReadError> {
-        let place = usize::try_from(number.0).unwrap();
-        Ok(self.kept.lock().0.get(place).cloned())
+        let index = usize::try_from(number.0).unwrap();
+        Ok(self.kept.lock().0.get(index).cloned())
     }
 
     fn append(

@@ -200,9 +200,9 @@ General:
 
 /// The errors reported by a fetch.
 #[derive(Default)]
-struct Troubles(Arc<Mutex<Vec<Option<String>>>>);
+struct ReportedErrors(Arc<Mutex<Vec<Option<String>>>>);
 
-impl Watcher for Troubles {
+impl Watcher for ReportedErrors {
     fn config_in_force(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
         true
     }
@@ -240,17 +240,17 @@ async fn mutual_tls_fetch_skips_own_endpoint_by_certificate() {
 
     let ledger = MemoryLedger::beginning(&chain);
     let fetch = job(puller_over_tls(&files, &theirs), ledger.clone());
-    let mut troubles = Troubles::default();
-    let told = Arc::clone(&troubles.0);
+    let mut troubles = ReportedErrors::default();
+    let reported = Arc::clone(&troubles.0);
     let fetching = tokio::spawn(async move { drive(fetch, &mut troubles).await });
-    let is_alone = || told.lock().last().is_some_and(Option::is_some);
+    let is_alone = || reported.lock().last().is_some_and(Option::is_some);
     in_time(testing::until(is_alone)).await;
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!fetching.is_finished(), "it waits for others to come");
     fetching.abort();
-    let told = told.lock().pop().flatten();
+    let reported = reported.lock().pop().flatten();
     assert_eq!(
-        told.as_deref(),
+        reported.as_deref(),
         Some("the channel's config lists no other orderer")
     );
     assert_eq!(ledger.blocks().len(), 1);

@@ -18,7 +18,7 @@ use crate::cluster::catchup::{Appender, Puller};
 /// How long all sources may be failing before the fetch is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the next block while sources are responsive.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A range of missing blocks to fetch.
@@ -51,10 +51,10 @@ pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), FetchError> {
         has_quorum: Requirements::for_config(&gap.config).signature_quorum,
     };
     let (trouble, seen) = watch::channel(None);
-    let mut watcher = TroubleWatcher(trouble);
+    let mut watcher = ErrorWatcher(trouble);
     tokio::select! {
         fetched = drive(job, &mut watcher) => Ok(fetched?),
-        error = lasting_trouble(&*appender, seen) => Err(error),
+        error = wait_for_stall(&*appender, seen) => Err(error),
     }
 }
 
@@ -78,9 +78,9 @@ async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), FetchError
     Ok(appended.await?)
 }
 
-struct TroubleWatcher(watch::Sender<Option<String>>);
+struct ErrorWatcher(watch::Sender<Option<String>>);
 
-impl Watcher for TroubleWatcher {
+impl Watcher for ErrorWatcher {
     fn config_in_force(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
         true
     }
@@ -91,8 +91,8 @@ impl Watcher for TroubleWatcher {
 }
 
 /// Completes with the cause once the fetch has stalled.
-async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Option<String>>) -> FetchError {
-    let (mut idle, mut in_trouble) = (Duration::ZERO, Duration::ZERO);
+async fn wait_for_stall(appender: &dyn Appender, trouble: watch::Receiver<Option<String>>) -> FetchError {
+    let (mut idle, mut failing_for) = (Duration::ZERO, Duration::ZERO);
     loop {
         let tip = appender.tip();
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -102,14 +102,14 @@ async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Optio
         } else {
             Duration::ZERO
         };
-        in_trouble = if reason.is_some() {
-            in_trouble + POLL_INTERVAL
+        failing_for = if reason.is_some() {
+            failing_for + POLL_INTERVAL
         } else {
             Duration::ZERO
         };
         match reason {
-            Some(report) if in_trouble >= STALL_TIMEOUT => return FetchError::Stalled { report },
-            _ if idle >= IDLE_TIME_MAX => return FetchError::NotSent(tip.next()),
+            Some(report) if failing_for >= STALL_TIMEOUT => return FetchError::Stalled { report },
+            _ if idle >= IDLE_TIMEOUT => return FetchError::NotSent(tip.next()),
             _ => {}
         }
     }

@@ -12,12 +12,12 @@ use crate::testing;
 
 /// Records the reported config blocks and stops the follower at a chosen block.
 #[derive(Default)]
-struct Told {
+struct RecordingHost {
     numbers: Mutex<Vec<u64>>,
     stop_at: Option<BlockNumber>,
 }
 
-impl Host for Told {
+impl Host for RecordingHost {
     fn config_in_force(&self, number: BlockNumber, _config: &Arc<Bundle>) -> FollowDecision {
         self.numbers.lock().push(number.0);
         if self.stop_at == Some(number) {
@@ -28,7 +28,7 @@ impl Host for Told {
     }
 }
 
-fn start(ledger: &Arc<MemoryLedger>, join: Option<&SealedBlock>, host: &Arc<Told>) -> Follower {
+fn start(ledger: &Arc<MemoryLedger>, join: Option<&SealedBlock>, host: &Arc<RecordingHost>) -> Follower {
     let join = join.map(|block| JoinBlock::read(&block.decode().unwrap()).unwrap());
     Follower::start(FollowerSpec {
         puller: puller(testing::orderer()),
@@ -51,7 +51,7 @@ async fn reconfigured(faults: &[Fault]) -> (Arc<Chain>, Vec<crate::cluster::catc
 #[tokio::test(flavor = "multi_thread")]
 async fn join_with_later_block_fetches_history_and_follows() {
     let (chain, _served) = reconfigured(&[Fault::Lies, Fault::None, Fault::None]).await;
-    let (ledger, host) = (MemoryLedger::empty(), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&chain.blocks()[40]), &host);
     assert_eq!(follower.status().state, FollowerState::Onboarding);
     in_time(testing::until(|| ledger.blocks().len() == 100)).await;
@@ -75,9 +75,9 @@ async fn follower_stops_exactly_at_the_hosts_config_block() {
     for stop_at in [40, 81] {
         let (chain, _served) = reconfigured(&[Fault::None, Fault::None]).await;
         let ledger = MemoryLedger::empty();
-        let host = Arc::new(Told {
+        let host = Arc::new(RecordingHost {
             stop_at: Some(BlockNumber(stop_at)),
-            ..Told::default()
+            ..RecordingHost::default()
         });
         let follower = start(&ledger, Some(&chain.blocks()[40]), &host);
         assert_eq!(in_time(follower.ended()).await, FollowerEnd::Consenter);
@@ -91,16 +91,16 @@ async fn chain_not_matching_the_join_block_is_rejected() {
     let mut other = chain.blocks()[40].decode().unwrap();
     other.header.as_mut().unwrap().previous_hash = Bytes::from_static(&[7; 32]);
     let other = SealedBlock::seal(&other).unwrap();
-    let (ledger, host) = (MemoryLedger::empty(), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&other), &host);
-    let told = || {
+    let is_reported = || {
         let trouble = follower.status().trouble.unwrap_or_default();
         trouble
             .matches("header of block 40 does not match the join block")
             .count()
             == 2
     };
-    in_time(testing::until(told)).await;
+    in_time(testing::until(is_reported)).await;
     assert_eq!(ledger.blocks(), chain.blocks()[..40]);
     assert_eq!(follower.status().state, FollowerState::Onboarding);
     assert!(host.numbers.lock().is_empty());
@@ -109,7 +109,7 @@ async fn chain_not_matching_the_join_block_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn join_with_genesis_block_needs_no_source() {
     let chain = Chain::new(vec!["127.0.0.1:1".to_owned()]);
-    let (ledger, host) = (MemoryLedger::empty(), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&chain.genesis()), &host);
     in_time(testing::until(|| follower.status().trouble.is_some())).await;
     assert_eq!(ledger.blocks(), chain.blocks());
@@ -122,7 +122,7 @@ async fn join_with_genesis_block_needs_no_source() {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_block_is_replicated_promptly() {
     let (chain, _served) = orderers(20, &[Fault::None, Fault::None, Fault::None]).await;
-    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<RecordingHost>::default());
     let _follower = start(&ledger, None, &host);
     in_time(testing::until(|| ledger.blocks().len() == 20)).await;
     let mut delays = Vec::new();
@@ -147,7 +147,7 @@ async fn new_block_is_replicated_promptly() {
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_fails_over_when_its_source_dies() {
     let (chain, served) = orderers(20, &[Fault::None, Fault::None]).await;
-    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<RecordingHost>::default());
     let follower = start(&ledger, None, &host);
     in_time(testing::until(|| ledger.blocks().len() == 20)).await;
     for (orderer, height) in [(0, 25), (1, 30)] {

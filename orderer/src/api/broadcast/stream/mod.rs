@@ -40,7 +40,7 @@ pub(super) struct Stream {
     pub(super) client: SocketAddr,
     pub(super) trace_parent: Option<TraceParent>,
     /// `None` if the client is not rate-limited.
-    pub(super) paced: Option<ThrottledClient>,
+    pub(super) throttled: Option<ThrottledClient>,
     /// Counts the stream while it is open.
     pub(super) _running: RunningTask,
 }

@@ -66,7 +66,7 @@ impl Stream {
     }
 
     fn batch_count_max(&self) -> usize {
-        match self.paced {
+        match self.throttled {
             Some(_) => throttle::BATCH_COUNT_MAX,
             None => BATCH_COUNT_MAX,
         }
@@ -74,7 +74,7 @@ impl Stream {
 
     /// Waits until the client's rate allows `count` envelopes, or the node stops.
     async fn pace(&self, count: usize, stopping: &mut watch::Receiver<bool>) {
-        if let Some(ThrottledClient { throttle, client }) = &self.paced
+        if let Some(ThrottledClient { throttle, client }) = &self.throttled
             && count > 0
         {
             tokio::select! {

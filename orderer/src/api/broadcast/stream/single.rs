@@ -25,7 +25,7 @@ impl Stream {
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
-        if self.paced.is_some() {
+        if self.throttled.is_some() {
             return None; // a throttled client may have to wait
         }
         match messages.next_ready() {

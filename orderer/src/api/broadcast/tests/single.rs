@@ -167,7 +167,7 @@ async fn a_stream_that_is_idle_after_its_answer_ends_when_the_node_stops() {
 
 #[tokio::test]
 async fn traced_envelope_is_reported_after_client_disconnect() {
-    let (telemetry, mut told) = queued(1.0);
+    let (telemetry, mut exported) = queued(1.0);
     let node = NodeContext {
         telemetry: Some(telemetry),
         ..testing::node()
@@ -177,7 +177,7 @@ async fn traced_envelope_is_reported_after_client_disconnect() {
     assert!(ended.as_mut().now_or_never().is_none(), "it is not durable yet");
     drop(ended);
     setting.chain.resolve_next(&Ok(BlockNumber(1)));
-    let spans = tokio::time::timeout(TIME_MAX, told.recv()).await;
+    let spans = tokio::time::timeout(TIME_MAX, exported.recv()).await;
     assert_eq!(
         spans.expect("the span should be exported").unwrap()[0].name,
         "broadcast"

@@ -257,7 +257,7 @@ impl Plan {
         if good > 0 {
             self.progress = Some(now);
         }
-        let mut liar = None;
+        let mut faulty_source = None;
         for (at, received) in run.into_iter().enumerate() {
             if at < good {
                 self.next = received.block.number().next();
@@ -265,7 +265,7 @@ impl Plan {
                     self.actions.push(Action::Report(received.from, None));
                 }
             } else if at == good && fault.is_some() {
-                liar = Some(received.from);
+                faulty_source = Some(received.from);
                 self.held_bytes = self.held_bytes.saturating_sub(received.block.bytes().len());
             } else {
                 self.received.insert(received.block.number(), received);
@@ -273,9 +273,9 @@ impl Plan {
         }
         self.missing = self.next;
         self.advance_missing();
-        if let (Some(liar), Some(fault)) = (liar, fault) {
-            self.actions.push(Action::FindFork(liar));
-            self.failed(liar, SourceError::bad_block(fault), now);
+        if let (Some(faulty_source), Some(fault)) = (faulty_source, fault) {
+            self.actions.push(Action::FindFork(faulty_source));
+            self.failed(faulty_source, SourceError::bad_block(fault), now);
         }
     }
 

@@ -13,7 +13,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BAD_SOURCE_BACKOFF_MAX: Duration = Duration::from_mins(1);
 /// Consecutive failures after which a source is assumed to have no blocks, if the first failure may be due to a stale
 /// connection.
-const VAIN_TRIES: u32 = 2;
+const FAILURES_MAX: u32 = 2;
 /// Initial delay before a source without new blocks is probed again.
 const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(100);
 
@@ -153,7 +153,7 @@ pub(super) struct Source {
     /// Failures since its last valid block.
     strikes: u32,
     /// Consecutive probes that found no new blocks.
-    vain_probes: u32,
+    empty_probes: u32,
     trouble: Option<SourceError>,
 }
 
@@ -166,7 +166,7 @@ impl Source {
             height_max: Height::EMPTY,
             probe_at: Duration::ZERO,
             strikes: 0,
-            vain_probes: 0,
+            empty_probes: 0,
             trouble: None,
         }
     }
@@ -174,7 +174,7 @@ impl Source {
     /// Records a reported height. Returns an error if the height decreased.
     pub(super) fn says(&mut self, height: Height, now: Duration) -> Result<(), SourceError> {
         let said = self.height_max;
-        self.vain_probes = if height > said { 0 } else { self.vain_probes + 1 };
+        self.empty_probes = if height > said { 0 } else { self.empty_probes + 1 };
         self.state = State::Idle;
         self.height = height;
         self.height_at = now;
@@ -189,7 +189,7 @@ impl Source {
     pub(super) fn has_sent(&mut self, number: BlockNumber) {
         self.height = self.height.max(Height::of_tip(number));
         self.height_max = self.height_max.max(self.height);
-        self.vain_probes = 0;
+        self.empty_probes = 0;
     }
 
     /// Records a valid block. Returns true if this clears a logged fault.
@@ -205,12 +205,12 @@ impl Source {
         self.probe_at = Duration::ZERO;
         let until = now.saturating_add(self.rest(&trouble, retry_pause));
         self.state = State::Resting { until };
-        let is_news = self
+        let is_new_fault = self
             .trouble
             .as_ref()
-            .is_none_or(|told| !told.is_same_kind(&trouble));
+            .is_none_or(|logged| !logged.is_same_kind(&trouble));
         self.trouble = Some(trouble);
-        is_news
+        is_new_fault
     }
 
     fn rest(&self, trouble: &SourceError, retry_pause: Duration) -> Duration {
@@ -228,7 +228,7 @@ impl Source {
     /// Schedules the next probe, backing off while probes find no new blocks.
     pub(super) fn plan_probe(&mut self, pause_max: Duration, now: Duration) {
         let pause =
-            Backoff::new(PROBE_PAUSE_FIRST, pause_max).pause_after(self.vain_probes.saturating_add(1));
+            Backoff::new(PROBE_PAUSE_FIRST, pause_max).pause_after(self.empty_probes.saturating_add(1));
         self.probe_at = now.saturating_add(pause);
     }
 
@@ -239,7 +239,7 @@ impl Source {
         }
         let has_failed = match &self.trouble {
             None => false,
-            Some(trouble) => self.strikes >= VAIN_TRIES || !trouble.may_be_of_old_connection(),
+            Some(trouble) => self.strikes >= FAILURES_MAX || !trouble.may_be_of_old_connection(),
         };
         has_failed || self.height > Height::EMPTY
     }

@@ -108,10 +108,10 @@ struct Search<'a> {
 impl Search<'_> {
     async fn run(&mut self, links: &[Link]) -> Option<RecentBlocks> {
         let genesis = self.genesis(links).await?;
-        let ask = |place: usize| async move {
-            let link = &links[place];
+        let ask = |index: usize| async move {
+            let link = &links[index];
             (
-                place,
+                index,
                 within(link.pull_timeout(), link.newest())
                     .await
                     .map(|newest| newest.number()),
@@ -121,11 +121,11 @@ impl Search<'_> {
         while !asked.is_empty() {
             let mut answers = next_answers(&mut asked).await;
             answers.sort_by_key(|(_, newest)| Reverse(newest.as_ref().ok().copied()));
-            for (place, newest) in answers {
-                match self.try_source(&links[place], newest, &genesis).await {
+            for (index, newest) in answers {
+                match self.try_source(&links[index], newest, &genesis).await {
                     Ok(found) if found.lacks_newest => self.note_incomplete(found),
                     Ok(found) => return Some(found),
-                    Err(error) => self.note(&links[place], &error),
+                    Err(error) => self.note(&links[index], &error),
                 }
             }
         }
@@ -139,8 +139,8 @@ impl Search<'_> {
         let channel = self.join.config().channel_id();
         let round = genesis::ask(links, channel, self.puller.limits().pull_timeout).await;
         if round.chosen.is_none() {
-            for (place, trouble) in round.troubles {
-                self.note(&links[place], &trouble.into());
+            for (index, trouble) in round.troubles {
+                self.note(&links[index], &trouble.into());
             }
         }
         round.chosen.map(|genesis| genesis.block)

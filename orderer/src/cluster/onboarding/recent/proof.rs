@@ -66,18 +66,18 @@ pub(super) async fn prove(
 
 async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -> Result<Proof, ProofError> {
     let members = puller.members(config);
-    let ask = |place: usize| {
-        let member = &members[place];
-        async move { (place, confirm(puller, member, tip, config).await) }
+    let ask = |index: usize| {
+        let member = &members[index];
+        async move { (index, confirm(puller, member, tip, config).await) }
     };
     let mut asked: FuturesUnordered<_> = (0..members.len()).map(ask).collect();
     // By key, since one node may be listed twice.
     let (mut keys, mut failures) = (BTreeSet::new(), Vec::new());
     let consenters = members.len();
-    while let Some((place, answer)) = asked.next().await {
+    while let Some((index, answer)) = asked.next().await {
         match answer {
             Ok(key) => keys.extend([key]),
-            Err(reason) => failures.push(format!("{}: {reason}", members[place].address())),
+            Err(reason) => failures.push(format!("{}: {reason}", members[index].address())),
         }
         let agreeing = keys.len();
         if 2 * agreeing > consenters {
