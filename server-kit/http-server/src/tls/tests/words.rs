@@ -202,8 +202,8 @@ fn server_certificate_without_names_is_rejected() {
         assert!(check(good).is_ok());
     }
     let refused = check(&ours.issue_version_1("server")).expect_err("no names");
-    let handshake_errors = certificate_fault(&refused);
+    let message = certificate_fault(&refused);
     let begin =
         "it is not valid for localhost: it has no subjectAltName, which X.509 version 1 does not support";
-    assert!(handshake_errors.starts_with(begin), "{handshake_errors}");
+    assert!(message.starts_with(begin), "{message}");
 }
