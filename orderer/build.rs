@@ -1,19 +1,19 @@
-//! Names the commit in programs that `cargo install --git` builds, where nobody sets `ORDAIN_COMMIT`.
+//! Embeds the commit in binaries built by `cargo install --git`, where `ORDAIN_COMMIT` is not set.
 //!
-//! Cargo's checkout of a repository stays at one commit. A working tree does not, and building the crate anew after each
-//! commit would cost minutes, so nothing is read from one.
+//! Cargo's checkout of a repository stays at one commit. A working tree does not, and rebuilding the crate after each
+//! commit would take minutes, so working trees are ignored.
 
 use std::fs;
 use std::path::Path;
 
-/// Marks a complete checkout of Cargo's.
+/// The marker file of a complete Cargo checkout.
 const MARK: &str = ".cargo-ok";
 const COMMIT: &str = "ORDAIN_COMMIT";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed={COMMIT}");
-    // What .cargo/config.toml sets, or RUSTFLAGS.
+    // Set by .cargo/config.toml or RUSTFLAGS.
     println!("cargo::rustc-check-cfg=cfg(curve25519_dalek_backend, values(\"avx512\"))");
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     if std::env::var_os(COMMIT).is_none()
@@ -23,7 +23,7 @@ fn main() {
     }
 }
 
-/// The commit at which Cargo checked `folder` out. None anywhere else.
+/// Returns the commit of `folder` if it is a Cargo checkout, otherwise `None`.
 pub(crate) fn commit_of_checkout(folder: &Path) -> Option<String> {
     let git = folder.join(".git");
     let read = |name: &str| fs::read_to_string(git.join(name)).ok();

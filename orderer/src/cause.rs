@@ -1,4 +1,4 @@
-//! The source of an error variant that groups failures of many types, such as all that give one HTTP status.
+//! The source of an error variant that groups several error types, such as all errors with the same HTTP status.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
-//! The program `orderer`: command line, configuration, log, exit codes.
+//! The `orderer` binary: command line, configuration, logging and exit codes.
 //!
 //! | exit code | meaning |
 //! |---|---|
-//! | 0 | it ran and was asked to stop, or printed what it was asked for |
-//! | 1 | the command line, the configuration, or a listener: something to correct in what it was told |
+//! | 0 | clean shutdown, or the requested output was printed |
+//! | 1 | invalid command line or configuration, or a listener cannot start |
 //! | 2 | the node's identity, its data folder, or the logging spec or format; SIGQUIT |
-//! | 143, 130 | a second SIGTERM or SIGINT, before the end was reached |
+//! | 143, 130 | a second SIGTERM or SIGINT before shutdown finished |
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -36,7 +36,7 @@ Run a node:
 
 Without --config, the node reads orderer.yaml from $FABRIC_CFG_PATH, the current folder, or /etc/hyperledger/fabric, in
 that order. The file has the keys of Hyperledger Fabric's orderer.yaml. Environment variables override them:
-General.ListenPort is ORDERER_GENERAL_LISTENPORT. At startup the log lists all settings in force.
+General.ListenPort is ORDERER_GENERAL_LISTENPORT. At startup the log lists all effective settings.
 
 Use ordain or osnadmin to join, list and remove channels through the admin listener (Admin.ListenAddress):
   ordain channel join --admin 127.0.0.1:9443 --block genesis.block --ca ... --client-cert ... --client-key ...
@@ -107,17 +107,17 @@ enum Command {
     /// Print version, commit and platform
     #[command(after_help = TEACHING_VERSION)]
     Version {
-        /// Print one JSON object, for programs
+        /// Print the output as one JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Start a whole network on this machine, to try things with
+    /// Start a complete local network for experiments
     Quickstart(quickstart::Arguments),
     Ledger(ledger::Arguments),
     /// Print a completion script for a shell
     #[command(after_help = TEACHING_COMPLETIONS)]
     Completions {
-        /// Which shell
+        /// The shell to generate completions for
         shell: cli::Shell,
     },
     /// Write a man page for each command
@@ -130,13 +130,13 @@ enum Command {
 
 #[derive(Debug, Default, clap::Args)]
 struct Start {
-    /// Stop when standard input ends: for a node that must not outlive the process that started it
+    /// Stop when standard input is closed, so that the node does not outlive its parent process
     #[arg(long, hide = true)]
     until_stdin_ends: bool,
 }
 
-/// Runs the program with the arguments of this process. One with a consensus type of its own
-/// [registers](consensus::register_consenter) it before.
+/// Runs the orderer with the arguments of this process. A binary with a custom consensus type must
+/// [register](consensus::register_consenter) it first.
 pub fn run() -> ExitCode {
     let line = match convention::parse::<CommandLine>(USAGE) {
         Ok(line) => line,
@@ -179,14 +179,14 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
         Command::ManPages { folder } => {
             cli::manual::write_pages(convention::command::<CommandLine>(), &folder).map_err(|error| {
                 let message = format!("cannot write to the folder {}: {error}", folder.display());
-                Failure::new(message).hint("choose a folder that you may write to")
+                Failure::new(message).hint("choose a writable folder")
             })?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Starts logging first, so that the log has everything after it.
+/// Initialises logging first, so that all later steps are logged.
 fn start(environment: &Environment) -> Result<ExitCode, Failure> {
     let logging =
         logging::init(environment, LOGGERS).map_err(|error| Failure::new(error).with_status(NODE_FAILURE))?;
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_teaches_by_example() {
+    fn every_command_has_examples_in_its_help() {
         cli::manual::check_help(&convention::command::<CommandLine>());
     }
 

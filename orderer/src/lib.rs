@@ -1,4 +1,4 @@
-//! The ordering service: `Manager`, `ChainSupport`, front end and the program `orderer`.
+//! The ordering service: `Manager`, `ChainSupport`, the front end and the `orderer` binary.
 //!
 //! ```text
 //! client ──gRPC──> codec ──> api: broadcast ──> processor ──> multichannel: Chain ──> ledger
@@ -7,24 +7,24 @@
 //! other orderers <────────> cluster <───────────────── multichannel: Chain
 //! ```
 //!
-//! The folders, each of which uses only those below it; `docs/architecture.md` has the table, and a test holds it:
+//! Each module depends only on the ones below it. `docs/architecture.md` has the table, and a test enforces it:
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `command_line` | the program `orderer`, which [`run`] runs |
-//! | [`tools`], [`quickstart`] | what the program does for operators beside running a node |
-//! | [`server`] | a node from its settings to its end, and what it says of itself |
-//! | [`api`] | the calls of clients and operators |
-//! | [`multichannel`] | Manager, channels, what a channel lends to its chain |
-//! | [`cluster`] | the other orderers: messages, and blocks that the node lacks |
-//! | [`processor`] | what an envelope must be before it is ordered |
-//! | [`cause`], [`codec`], [`tls`], [`telemetry`], [`tasks`], [`metrics`], [`loggers`], [`config`] | what all of them use |
+//! | `command_line` | the `orderer` command line; see [`run`] |
+//! | [`tools`], [`quickstart`] | operator commands other than running a node |
+//! | [`server`] | node startup, shutdown and status reporting |
+//! | [`api`] | the client and operator APIs |
+//! | [`multichannel`] | `Manager`, channels, and the services that a channel provides to its chain |
+//! | [`cluster`] | messaging with other orderers, and fetching missing blocks |
+//! | [`processor`] | envelope validation before ordering |
+//! | [`cause`], [`codec`], [`tls`], [`telemetry`], [`tasks`], [`metrics`], [`loggers`], [`config`] | shared infrastructure |
 //!
-//! Kept here: what was acknowledged is never lost, and one bad channel never takes the process down.
+//! Guarantees: acknowledged data is never lost, and one faulty channel never takes the process down.
 //!
-//! Not here: how envelopes are ordered (`consensus`), stored (`ledger`), or what a config means (`configtx`).
+//! Ordering is in `consensus`, storage in `ledger`, and channel config handling in `configtx`.
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod api;
@@ -49,5 +49,5 @@ mod testing;
 
 pub use command_line::run;
 
-/// Logger of the node as a whole; the name is the one operators know from the reference.
+/// The node's main logger, named as in Fabric.
 pub const LOGGER: &str = "orderer.common.server";

@@ -1,8 +1,8 @@
-//! The loggers of an orderer, by the names that the reference has for them.
+//! The loggers of an orderer, named as in Fabric.
 
 use logging::LoggerNames;
 
-/// From our modules, and those of libraries, to their loggers.
+/// Maps Ordain's and library modules to logger names.
 pub const LOGGERS: LoggerNames = LoggerNames(&[
     ("orderer", "orderer.common.server"),
     ("orderer::api::admin", "orderer.common.channelparticipation"),
@@ -51,7 +51,7 @@ mod tests {
     use super::LOGGERS;
 
     #[test]
-    fn modules_have_the_names_operators_know() {
+    fn modules_map_to_fabric_logger_names() {
         for (target, name) in [
             ("orderer", "orderer.common.server"),
             ("orderer::api::broadcast::stream", "orderer.common.broadcast"),

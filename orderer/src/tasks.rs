@@ -15,7 +15,7 @@ const NAME_CHARACTERS_MAX: usize = 100;
 #[derive(Clone, Debug, Default)]
 pub struct Tasks(Arc<Mutex<BTreeMap<Task, usize>>>);
 
-/// What a task does, and for what: mostly a channel.
+/// A task's activity and its subject, usually a channel.
 type Task = (&'static str, String);
 
 /// Counts a task until it is dropped.
@@ -36,7 +36,7 @@ impl Tasks {
         }
     }
 
-    /// A line for each kind: `3 deliver ch1`.
+    /// Returns one line per kind of task: `3 deliver ch1`.
     pub fn describe(&self) -> String {
         let mut text = String::new();
         for ((what, of), count) in &*self.0.lock() {
@@ -62,7 +62,7 @@ impl Drop for RunningTask {
     }
 }
 
-/// Ready when `stopping` becomes true. Never ready if its sender is dropped before.
+/// Completes when `stopping` becomes true. Never completes if the sender is dropped first.
 pub async fn stop_begun(stopping: &mut watch::Receiver<bool>) {
     if stopping.wait_for(|stopping| *stopping).await.is_err() {
         std::future::pending::<()>().await;

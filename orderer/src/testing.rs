@@ -1,4 +1,4 @@
-//! What the tests of this crate have in common: identities and channels of the vectors, signed envelopes.
+//! Shared test helpers: identities and channels from the test vectors, and signed envelopes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -104,7 +104,7 @@ pub(crate) fn bft_client() -> SigningIdentity {
     identity_of(&p256_vectors(), "Org1MSP", folder)
 }
 
-/// A block of that channel, as a consenter of the reference has it: 0 and 2 have configs, 3 is the last.
+/// Returns a block of `bft-four` as stored by a Fabric consenter. Blocks 0 and 2 are config blocks; 3 is the last.
 pub(crate) fn bft_block(consenter: u32, number: u32) -> Block {
     let file = p256_vectors().join(format!("chain/bft-four/o{consenter}-{number:03}.block"));
     Block::decode(Bytes::from(std::fs::read(file).unwrap())).unwrap()
@@ -116,13 +116,13 @@ pub(crate) fn node() -> NodeContext {
     NodeContext::standalone(Arc::new(orderer()), reports, consensus::consenters(None))
 }
 
-/// What a genesis block of the tests differs in from raft-one of the vectors.
+/// Overrides applied to the `raft-one` vector to build a test genesis block.
 pub(crate) struct Genesis {
     pub(crate) channel: &'static str,
     pub(crate) consensus: ConsensusType,
     pub(crate) batch: BatchSize,
     pub(crate) timeout: &'static str,
-    /// Of the orderer organisation; empty: as in the vector.
+    /// Endpoints of the orderer organisation. If empty, the vector's are kept.
     pub(crate) endpoints: Vec<String>,
 }
 
@@ -173,7 +173,7 @@ impl Genesis {
         self.around(config)
     }
 
-    /// The same as the first block of a system channel.
+    /// Builds the genesis block for a system channel.
     pub(crate) fn system_block(&self) -> Block {
         let config = configtx::config_block::ConfigBlock::read(&self.block());
         let mut config = config.unwrap().config;
@@ -259,7 +259,7 @@ pub(crate) fn message(signer: &SigningIdentity, channel: &str, text: &str) -> By
     )
 }
 
-/// An update that writes one value of the orderer group anew, approved by the orderers' administrator and sent by
+/// Builds an update that replaces one value of the orderer group, approved by the orderer administrator and sent by
 /// `sender`.
 pub(crate) fn orderer_value(
     current: &Bundle,
@@ -332,5 +332,5 @@ pub(crate) async fn until(mut done: impl FnMut() -> bool) {
     };
     tokio::time::timeout(Duration::from_secs(10), waiting)
         .await
-        .expect("it happens in time");
+        .expect("timed out waiting for the condition");
 }

@@ -1,7 +1,7 @@
 //! The TLS certificates of this node. TLS itself is in the crate `http-server`.
 //!
-//! Other orderers identify a node by the public key in the channels' configs, so its certificates keep their key until
-//! the process ends or an administrator has it switch.
+//! Other orderers identify a node by the public key in the channel configs, so its certificates keep their key until
+//! the process exits or an administrator triggers a switch.
 
 use std::sync::Arc;
 
@@ -12,18 +12,18 @@ use crate::config::{General, ServerTls};
 #[cfg(test)]
 pub(crate) use testca as testing;
 
-/// What holds while a certificate with another key waits for the next start.
-const KNOWN_BY_KEY: &str = "until then other orderers are shown the old one, since the channels' configs know this node \
-                            by its key; next: ordain config rotate tells them, and switches to it without a restart";
+/// Explains the behaviour while a certificate with a new key waits for the next start.
+const KNOWN_BY_KEY: &str = "until then the old certificate is presented to other orderers, because the channel configs identify this \
+     node by its key; next: ordain config rotate updates the configs and switches without a restart";
 
 /// The certificates of the gRPC listeners, and of calls to other orderers.
 #[derive(Clone, Debug, Default)]
 pub struct OwnPairs {
     /// The general listener; none without TLS.
     pub general: Option<Arc<OwnPair>>,
-    /// The listener for other orderers alone, if there is one.
+    /// The separate cluster listener, if there is one.
     pub cluster: Option<Arc<OwnPair>>,
-    /// Calls to other orderers; none if there can be none.
+    /// The key pair for calls to other orderers, or `None` if the node cannot make any.
     pub client: Option<Arc<OwnPair>>,
 }
 

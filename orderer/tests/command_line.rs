@@ -1,4 +1,4 @@
-//! The binary as a person or a script meets it.
+//! Tests the binary's command line as users and scripts see it.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 #[path = "../build.rs"]
 mod build;
 
-/// `orderer` in `folder`, with nothing of this process's environment but `variables`.
+/// Runs `orderer` in `folder`, with `variables` as its only environment.
 fn orderer(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_orderer"))
         .args(arguments)
@@ -43,7 +43,7 @@ fn version_names_version_commit_and_platform() {
 }
 
 #[test]
-fn version_has_the_same_for_programs() {
+fn version_json_has_the_same_fields() {
     let output = orderer(folder().path(), &["version", "--json"], &[]);
     assert_eq!(output.status.code(), Some(0));
     let said: serde_json::Value = serde_json::from_str(&stdout(&output)).expect("JSON");
@@ -63,9 +63,9 @@ fn version_has_the_same_for_programs() {
     assert!(lines.contains(&platform), "{platform} in {lines}");
 }
 
-/// As `cargo install --git` leaves one: a branch of its own, reset to the commit.
+/// Mimics the checkout of `cargo install --git`: a dedicated branch, reset to the commit.
 #[test]
-fn only_a_checkout_of_cargos_names_its_commit() {
+fn commit_is_detected_only_in_cargo_checkouts() {
     const COMMIT: &str = "d9d53a349dd066da0f59bb73cdb46a75f2d534a1";
     let checkout = folder();
     let git = checkout.path().join(".git");
@@ -85,7 +85,7 @@ fn only_a_checkout_of_cargos_names_its_commit() {
 }
 
 #[test]
-fn completions_know_the_commands_and_their_flags() {
+fn completions_include_commands_and_flags() {
     for shell in ["bash", "zsh", "fish"] {
         let output = orderer(folder().path(), &["completions", shell], &[]);
         assert_eq!(output.status.code(), Some(0), "{shell}");
@@ -126,7 +126,7 @@ fn the_version_is_a_flag_as_well() {
 }
 
 #[test]
-fn help_teaches_and_ends_well() {
+fn help_shows_examples_and_exits_with_0() {
     let output = orderer(folder().path(), &["--help"], &[]);
     assert_eq!(output.status.code(), Some(0));
     for part in [
@@ -158,7 +158,7 @@ fn help_has_no_colours_in_a_pipe() {
 }
 
 #[test]
-fn a_wrong_flag_or_value_is_refused_with_1_and_the_way_to_help() {
+fn invalid_flag_exits_with_1_and_suggests_help() {
     for arguments in [
         &["start", "--fast"][..],
         &["version", "--fast"],
@@ -173,14 +173,14 @@ fn a_wrong_flag_or_value_is_refused_with_1_and_the_way_to_help() {
 }
 
 #[test]
-fn an_unknown_word_is_refused_with_1() {
+fn unknown_command_exits_with_1() {
     let output = orderer(folder().path(), &["begin"], &[]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains("begin"));
 }
 
 #[test]
-fn without_a_file_the_places_and_quickstart_are_named() {
+fn missing_config_lists_search_paths_and_quickstart() {
     let (work, named) = (folder(), folder());
     let path = named.path().display().to_string();
     for arguments in [&[][..], &["start"][..]] {
@@ -214,7 +214,7 @@ fn a_bad_logging_spec_is_refused_with_2() {
 }
 
 #[test]
-fn the_effective_configuration_is_in_the_log_before_a_node_without_identity_ends_with_2() {
+fn missing_identity_logs_config_and_exits_with_2() {
     let work = folder();
     let text = "General: {ListenPort: 27051, LocalMSPDir: nowhere}\nFileLedger: {Location: data}\n";
     std::fs::write(work.path().join("orderer.yaml"), text).expect("written");

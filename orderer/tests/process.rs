@@ -1,4 +1,4 @@
-//! A whole node as a process: ready, TLS files replaced while it runs, signals.
+//! Tests a node as a process: readiness, TLS file reloading and signals.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -50,7 +50,7 @@ fn issue_for(authority: &CertifiedIssuer<'static, KeyPair>, key: &KeyPair) -> Pa
     }
 }
 
-/// A node in a folder of its own; killed when dropped.
+/// A node in its own folder; killed when dropped.
 struct Node {
     folder: tempfile::TempDir,
     general_port: u16,
@@ -163,12 +163,12 @@ impl Drop for Node {
     }
 }
 
-/// Not one of the system's choice, which it may hand out again before the node listens there.
+/// Avoids ephemeral ports, which the system may reassign before the node binds them.
 fn free_port() -> u16 {
     devnet::ports::free().expect("a port")
 }
 
-/// The certificate a client of the gRPC listener is shown.
+/// Returns the certificate that the gRPC listener presents to clients.
 async fn shown(authority: &CertifiedIssuer<'static, KeyPair>, port: u16) -> CertificateDer<'static> {
     let stream = handshake(authority, port).await.expect("a handshake");
     let (_, session) = stream.get_ref();
@@ -203,7 +203,7 @@ fn der(pair: &Pair) -> CertificateDer<'static> {
 }
 
 #[tokio::test]
-async fn a_hangup_takes_new_tls_files_into_use_and_keeps_the_old_where_they_are_bad() {
+async fn sighup_reloads_valid_tls_files_and_ignores_invalid_ones() {
     let authority = authority();
     let mut node = Node::new(&authority);
     node.start();
@@ -214,14 +214,14 @@ async fn a_hangup_takes_new_tls_files_into_use_and_keeps_the_old_where_they_are_
     node.replace(&next);
     assert_ne!(shown(&authority, node.general_port).await, der(&next));
     node.signal("HUP");
-    node.wait_for("listener are read again", 2);
+    node.wait_for("listener were reloaded", 2);
     assert_eq!(shown(&authority, node.general_port).await, der(&next));
 
-    // Other orderers call this listener, too, and know the node by its key.
+    // Other orderers also call this listener, and identify the node by its key.
     node.replace(&issue(&authority));
     node.signal("HUP");
     node.wait_for("takes effect on the next start", 1);
-    node.wait_for("listener are read again", 4);
+    node.wait_for("listener were reloaded", 4);
     assert_eq!(shown(&authority, node.general_port).await, der(&next));
 
     node.write("server.key", "no key");
@@ -231,7 +231,7 @@ async fn a_hangup_takes_new_tls_files_into_use_and_keeps_the_old_where_they_are_
 }
 
 #[tokio::test]
-async fn the_admin_listener_answers_clients_of_its_authority() {
+async fn admin_listener_serves_clients_of_its_ca() {
     let authority = authority();
     let mut node = Node::new(&authority);
     node.start();
@@ -263,7 +263,7 @@ async fn the_admin_listener_answers_clients_of_its_authority() {
 }
 
 #[test]
-fn signals_are_answered_and_the_end_is_clean() {
+fn signals_are_handled_and_shutdown_is_clean() {
     let mut node = Node::new(&authority());
     node.start();
     node.wait_for("Beginning to serve requests", 1);
@@ -294,7 +294,7 @@ fn signals_are_answered_and_the_end_is_clean() {
 }
 
 #[test]
-fn the_report_names_threads_and_where_they_wait_listeners_and_tasks() {
+fn report_lists_threads_listeners_and_tasks() {
     let mut node = Node::new(&authority());
     node.start();
     node.wait_for("Beginning to serve requests", 1);
@@ -304,9 +304,9 @@ fn the_report_names_threads_and_where_they_wait_listeners_and_tasks() {
     let report = &log[log.find("Go routines report").expect("a report")..];
     for text in [
         " tasks on ",
-        " threads: id, state, processor time, name, where it waits",
+        " threads: id, state, CPU time, name, wait location",
         " signals",
-        "What the node is doing:",
+        "Node activity:",
         &format!("general 127.0.0.1:{}, 0 connections", node.general_port),
         &format!("admin 127.0.0.1:{}", node.admin_port),
     ] {
@@ -314,13 +314,13 @@ fn the_report_names_threads_and_where_they_wait_listeners_and_tasks() {
     }
     let threads = report.lines().filter(|line| line.contains(" s tokio-rt-worker"));
     assert!(threads.count() >= 1, "{report}");
-    // The process goes on, and tells again when asked again.
+    // The process keeps running, and logs another report on the next signal.
     node.signal("USR1");
     node.wait_for("\tchannels:", 2);
 }
 
 #[tokio::test]
-async fn a_client_that_refuses_an_expired_certificate_is_told_in_the_log() {
+async fn client_rejecting_an_expired_certificate_is_logged() {
     let authority = authority();
     let mut node = Node::new(&authority);
     let key = KeyPair::generate().expect("a key");
@@ -419,7 +419,7 @@ fn log_entries_are_counted_by_level_in_the_metrics() {
 }
 
 #[test]
-fn a_bad_logging_spec_ends_the_start_with_2() {
+fn invalid_logging_spec_exits_with_2() {
     let mut node = Node::new(&authority());
     node.environment = vec![("FABRIC_LOGGING_SPEC", "loud")];
     node.start();
@@ -429,7 +429,7 @@ fn a_bad_logging_spec_ends_the_start_with_2() {
 }
 
 #[test]
-fn trace_folders_are_made_when_they_are_set_and_not_otherwise() {
+fn trace_folders_are_created_only_when_configured() {
     let mut node = Node::new(&authority());
     node.start();
     node.wait_for("Beginning to serve requests", 1);
@@ -451,7 +451,7 @@ fn trace_folders_are_made_when_they_are_set_and_not_otherwise() {
 }
 
 #[test]
-fn a_port_in_use_ends_the_start_with_1() {
+fn port_in_use_exits_with_1() {
     let mut node = Node::new(&authority());
     let _taken = TcpListener::bind(("127.0.0.1", node.general_port)).expect("the port");
     node.start();

@@ -8,21 +8,21 @@ use super::{CertificatePair, General, Listen, ServerTls};
 /// Section `General.Cluster`, with defaults from `General.TLS` and `General.Backoff`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterSettings {
-    /// A listener for other orderers; none: they use the general one.
+    /// A separate listener for other orderers. If `None`, they use the general listener.
     pub listener: Option<ClusterListener>,
-    /// Certificate for outgoing calls: `ClientCertificate` and `ClientPrivateKey`, else the pair of `General.TLS`.
-    /// None: there can be no calls.
+    /// Certificate for outgoing calls: `ClientCertificate` and `ClientPrivateKey`, or else the key pair of
+    /// `General.TLS`. If `None`, the node cannot call other orderers.
     pub client: Option<CertificatePair>,
-    /// PEM files of authorities for orderers' certificates, beside those of the channels.
+    /// PEM files of CAs for orderer certificates, in addition to the channels' CAs.
     pub root_cas: Vec<PathBuf>,
-    /// How far outgoing handshakes set the clock back: `Cluster.TLSHandshakeTimeShift` with a listener of its own, else
-    /// that of `General.TLS`. Default 0.
+    /// Clock shift for outgoing handshakes: `Cluster.TLSHandshakeTimeShift` with a separate listener, otherwise the
+    /// value in `General.TLS`. Default 0.
     pub handshake_time_shift: Duration,
-    /// Most queued messages for one channel, peer and kind. Default 100.
+    /// Maximum number of queued messages per channel, peer and kind. Default 100.
     pub send_buffer_messages: usize,
-    /// Time for TCP and TLS of an outgoing connection. Default 5 s.
+    /// Timeout for establishing an outgoing connection (TCP and TLS). Default 5 s.
     pub dial_timeout: Duration,
-    /// How long a peer may leave a message unread before its stream is given up. Default 7 s.
+    /// How long a peer may leave a message unread before its stream is closed. Default 7 s.
     pub rpc_timeout: Duration,
     /// Fetching blocks from other orderers.
     pub replication: Replication,
@@ -37,30 +37,30 @@ pub struct ClusterSettings {
 pub struct ClusterListener {
     /// `Cluster.ListenAddress` and `Cluster.ListenPort`.
     pub listen: Listen,
-    /// `Cluster.ServerCertificate` and `Cluster.ServerPrivateKey`; the client authorities are `Cluster.RootCAs`.
+    /// `Cluster.ServerCertificate` and `Cluster.ServerPrivateKey`; the client CAs are `Cluster.RootCAs`.
     pub tls: ServerTls,
 }
 
 /// Fetching blocks from other orderers (`General.Cluster.Replication*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replication {
-    /// Bytes of received blocks that are not durable. Default 20 MiB.
+    /// Maximum size of received blocks that are not durable yet. Default 20 MiB.
     pub buffer_bytes: usize,
-    /// Time for one block. Default 5 s.
+    /// Timeout for fetching one block. Default 5 s.
     pub pull_timeout: Duration,
-    /// Pause before a failed source is tried again. Default 5 s.
+    /// Delay before a failed source is retried. Default 5 s.
     pub retry_timeout: Duration,
 }
 
-/// Pauses between attempts to connect to a peer (`General.Backoff`). The first attempts are quicker
+/// Backoff between attempts to connect to a peer (`General.Backoff`). The first attempts use shorter delays
 /// (`orderer::cluster`).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Backoff {
-    /// The first pause. Default 1 s.
+    /// The initial delay. Default 1 s.
     pub base: Duration,
-    /// Factor between two pauses, at least 1. Default 1.6.
+    /// Factor between consecutive delays, at least 1. Default 1.6.
     pub multiplier: f64,
-    /// Longest pause. Default 2 min.
+    /// The maximum delay. Default 2 min.
     pub max: Duration,
 }
 
@@ -72,18 +72,18 @@ pub struct Consensus {
     pub snap_dir: PathBuf,
     /// How long a member without a leader waits before it asks whether it was removed. Default 10 min.
     pub eviction_suspicion: Duration,
-    /// Heartbeat tick for all channels, instead of that in their configs.
+    /// Overrides the heartbeat tick in all channel configs.
     pub tick_override: Option<Duration>,
 }
 
 impl General {
-    /// The certificate that other orderers see when they call this node, whose public key identifies it in a channel's
-    /// config. None without TLS: then the node cannot take part in channels with several consenters.
+    /// Returns the server certificate presented to other orderers, whose public key identifies this node in a channel's
+    /// config. `None` without TLS, in which case the node cannot participate in channels with several consenters.
     pub fn cluster_server_certificate(&self) -> Option<&Path> {
         self.cluster_server_tls().map(|tls| tls.certificate.as_path())
     }
 
-    /// TLS of the listener that other orderers call.
+    /// Returns the TLS config of the listener that other orderers call.
     pub fn cluster_server_tls(&self) -> Option<&ServerTls> {
         match &self.cluster.listener {
             Some(listener) => Some(&listener.tls),
@@ -91,7 +91,8 @@ impl General {
         }
     }
 
-    /// What this node lacks to take part in channels with several consenters.
+    /// Describes the missing settings, if any, that prevent this node from participating in channels with several
+    /// consenters.
     pub fn lack_for_cluster(&self) -> Option<&'static str> {
         if self.cluster_server_tls().is_none() {
             return Some(
@@ -102,8 +103,8 @@ impl General {
         }
         if self.cluster.client.is_none() {
             return Some(
-                "General.Cluster.ClientCertificate and ClientPrivateKey are not set: orderers know each other by \
-                 their TLS certificates",
+                "General.Cluster.ClientCertificate and ClientPrivateKey are not set: orderers authenticate \
+                 each other by their TLS certificates",
             );
         }
         None

@@ -5,7 +5,7 @@
 
 use settings::table::{Base, Key, Kind, Table, ignored, ignored_beside, key, or_zero, unsupported};
 
-/// Sections whose unknown keys cause a warning only: the reference accepts anything there.
+/// Sections in which unknown keys only cause a warning, because Fabric accepts any key there.
 const OPEN_SECTIONS: &[&str] = &["Consensus", "General.BCCSP"];
 
 /// Keys and sections of earlier versions: refused, with advice.
@@ -35,7 +35,7 @@ const FILES: Kind = Kind::Paths(Base::ConfigFile);
 const CWD_FILE: Kind = Kind::Path(Base::WorkingDirectory);
 const CWD_FILES: Kind = Kind::Paths(Base::WorkingDirectory);
 
-/// All keys, in the order of the reference's sample file.
+/// All keys, in the order of Fabric's sample file.
 pub const KEYS: &[Key] = &[
     key("General.ListenAddress", Kind::Text, "127.0.0.1"),
     or_zero(key("General.ListenPort", Kind::Port, "7050")),
@@ -58,7 +58,7 @@ pub const KEYS: &[Key] = &[
         "General.MaxSendMsgSize",
         Kind::Size,
         "104857600",
-        "a block is sent whatever its size, since no reader could go on without it",
+        "blocks are sent regardless of size, because readers cannot skip a block",
     )),
     key("General.Throttling.Rate", Kind::Count, "0"),
     or_zero(key("General.Throttling.InactivityTimeout", Kind::Duration, "5s")),
@@ -108,7 +108,7 @@ pub const KEYS: &[Key] = &[
         "General.Cluster.ReplicationMaxRetries",
         Kind::Count,
         "12",
-        "blocks that are missing are asked for until they are there",
+        "missing blocks are requested until they arrive",
     )),
     ignored(
         "General.Cluster.ReplicationBackgroundRefreshInterval",
@@ -118,7 +118,7 @@ pub const KEYS: &[Key] = &[
         "General.Cluster.ReplicationPolicy",
         Kind::Choice(&["consensus", "simple"]),
         "consensus",
-        "blocks are fetched from several orderers and each is verified, whatever the policy",
+        "blocks are always fetched from several orderers and verified, regardless of the policy",
     ),
     or_zero(key(
         "General.Cluster.CertExpirationWarningThreshold",
@@ -136,7 +136,8 @@ pub const KEYS: &[Key] = &[
         "General.Profile.Enabled",
         Kind::Flag,
         "false",
-        "the profiles are those of a Go program; use perf on the process, and the metrics of the operations listener",
+        "Go profiling does not apply to this binary; use perf on the process, and the metrics of the \
+         operations listener",
     ),
     ignored_beside("General.Profile.Address", Kind::Text, "0.0.0.0:6060"),
     key("General.BCCSP.Default", Kind::Choice(&["SW", "PKCS11"]), "SW"),
@@ -209,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_has_a_variable_of_its_own_and_a_default_of_its_kind() {
+    fn every_key_has_unique_variable_and_valid_default() {
         assert_eq!(TABLE.faults(), Vec::<String>::new());
     }
 }

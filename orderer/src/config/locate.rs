@@ -24,7 +24,7 @@ pub fn locate(environment: &Environment) -> Result<PathBuf, ConfigError> {
     let found = searched
         .iter()
         .flat_map(|folder| [folder.join("orderer.yaml"), folder.join("orderer.yml")])
-        // A folder counts, and cannot be read: Docker makes one where a mounted file is missing.
+        // A directory also matches, and then fails to read: Docker creates one when a mounted file is missing.
         .find(|file| file.exists());
     match found {
         Some(file) => Ok(std::path::absolute(&file).unwrap_or(file)),
@@ -32,8 +32,8 @@ pub fn locate(environment: &Environment) -> Result<PathBuf, ConfigError> {
     }
 }
 
-/// A warning if `file` is not in the folder that `$FABRIC_CFG_PATH` names: other folders are searched as in the
-/// reference, but hardly expected.
+/// Returns a warning if `file` is not in `$FABRIC_CFG_PATH`. Other folders are searched as in Fabric, but operators
+/// rarely expect that.
 pub(super) fn elsewhere(file: &Path, environment: &Environment) -> Option<String> {
     let named = named(environment).filter(|_| !environment.contains_key(FILE_FLAG))?;
     let found = file.parent()?;

@@ -2,12 +2,12 @@
 
 pub use ::metrics::statsd::{Network as StatsdNetwork, Statsd};
 
-/// How metrics are exposed. They are collected in any case.
+/// How metrics are exposed. They are always collected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetricsProvider {
     Disabled,
-    /// By `/metrics` of the operations listener.
+    /// Served at `/metrics` on the operations listener.
     Prometheus,
-    /// To a statsd server (section `Metrics.Statsd`).
+    /// Sent to a statsd server (section `Metrics.Statsd`).
     Statsd(Statsd),
 }

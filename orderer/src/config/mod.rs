@@ -4,18 +4,19 @@
 //! locate ──► crate `settings`, by the table in `keys` ──► assemble ──► Config
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`keys`] | the table of all keys: path, kind, default |
 //! | [`locate`] | finds the file |
 //! | [`cluster`] | settings for messages between orderers |
 //! | [`metrics`] | how metrics are exposed |
-//! | `retention` | which blocks stay on the disk, and where the others go |
+//! | `retention` | which blocks stay on disk, and where the rest are archived |
 //! | `assemble` | builds [`Config`], and checks relations between keys |
 //!
-//! Names, defaults and empty values are the reference's (`docs/spec/behaviour.md` §10.1, §10.2, `docs/spec/dropin.md` §1.1).
-//! Unlike there, environment variables work without their section in the file; admin and operations listen on loopback by
-//! default; a REST body may have 1 MiB by default; and a mistyped key is reported with its line and the likely one.
+//! Names, defaults and empty values follow Fabric (`docs/spec/behaviour.md` §10.1, §10.2, `docs/spec/dropin.md` §1.1).
+//! Unlike in Fabric, environment variables work without their section in the file; admin and operations listen on
+//! loopback by default; a REST body is limited to 1 MiB by default; and a mistyped key is reported with its line and a
+//! suggestion.
 
 mod assemble;
 pub mod cluster;
@@ -45,12 +46,12 @@ pub(crate) use locate::FILE_FLAG;
 pub use locate::locate;
 pub use retention::{ArchiveLocation, Cloud, Window};
 
-/// Why there is no [`Config`]. Ends the process with exit status 1.
+/// An error loading the [`Config`]. The process exits with status 1.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error(
-        "no orderer.yaml found; searched in {}. Set FABRIC_CFG_PATH to the folder that holds it, \
-         or try `orderer quickstart` for a network that needs no file",
+        "no orderer.yaml found; searched in {}. Set FABRIC_CFG_PATH to the folder that contains it, or try \
+         `orderer quickstart` for a network that needs no file",
         joined(.searched)
     )]
     NotFound {
@@ -83,7 +84,7 @@ pub struct Config {
     pub debug: Debug,
     /// All keys with their values, without secrets.
     pub effective: Vec<Effective>,
-    /// Warnings: keys without effect, TLS that is off.
+    /// Warnings, such as ignored keys or disabled TLS.
     pub warnings: Vec<String>,
 }
 
@@ -92,37 +93,38 @@ pub struct Config {
 pub struct General {
     /// Address of Broadcast and Deliver. Default `127.0.0.1:7050`.
     pub listen: Listen,
-    /// TLS of that listener; none: plain text.
+    /// TLS config of the general listener; `None` means plaintext.
     pub tls: Option<ServerTls>,
-    /// HTTP/2 pings of that listener. Defaults: at most one in 60 s from clients, one in 2 h to idle ones, an answer
-    /// within 20 s.
+    /// HTTP/2 keepalive of the general listener. Defaults: clients may ping once per 60 s, idle clients are pinged
+    /// every 2 h, and the ping timeout is 20 s.
     pub keepalive: Keepalive,
-    /// Time for a TLS handshake. Default 5 s.
+    /// TLS handshake timeout. Default 5 s.
     pub connection_timeout: Duration,
     /// Largest gRPC message, in bytes. Default 100 MiB.
     pub recv_bytes_max: usize,
     /// Folder with this node's certificate and key. Default `msp` beside the file.
     pub local_msp_dir: PathBuf,
-    /// Its organisation. Default `SampleOrg`.
+    /// MSP id of this node's organisation. Default `SampleOrg`.
     pub local_msp_id: String,
     /// The store of the signing key.
     pub bccsp: Bccsp,
     /// Checks on the age of requests and identities.
     pub authentication: Authentication,
-    /// What SUCCESS means to a Broadcast client. Default [`Acknowledge::Accepted`].
+    /// The meaning of SUCCESS for a Broadcast client. Default [`Acknowledge::Accepted`].
     pub acknowledge: Acknowledge,
     /// Limits the rate of each client; none: no limit.
     pub throttling: Option<Throttling>,
-    /// Limits of each listener. Defaults: 10,000 connections, 1024 handshakes, 1024 calls on a connection, 10 s for a
-    /// head.
+    /// Limits of each listener. Defaults: 10,000 connections, 1024 handshakes, 1024 calls per connection, 10 s to
+    /// receive the request headers.
     pub limits: Limits,
     /// Stops intake before a disk is full; none: only when it is full.
     pub disk_guard: Option<DiskGuard>,
     /// How often TLS files are checked for changes; none: only on SIGHUP. Default 10 s.
     pub cert_reload_interval: Option<Duration>,
-    /// How long an envelope waits for a leader before it is refused; none: by the channel's election timeout.
+    /// How long an envelope waits for a leader before it is rejected. If `None`, this is derived from the channel's
+    /// election timeout.
     pub leader_wait: Option<Duration>,
-    /// A batch does not wait for its timeout while no block is in flight. Off by default.
+    /// Cuts a batch before its timeout if no block is in flight. Off by default.
     pub cut_when_idle: bool,
     /// Section `Cluster`: connections to other orderers.
     pub cluster: ClusterSettings,
@@ -142,9 +144,9 @@ pub struct Tracing {
 /// Section `General.Throttling` with a `Rate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Throttling {
-    /// Envelopes a second from all clients together, divided equally among them; above 0.
+    /// Total envelopes per second, divided equally among the clients. Always positive.
     pub rate: u64,
-    /// A client without envelopes for this time loses its share. Default 5 s.
+    /// A client that is idle for this long loses its share. Default 5 s.
     pub inactivity_timeout: Duration,
 }
 
@@ -153,13 +155,13 @@ pub struct Throttling {
 pub struct DiskGuard {
     /// Intake stops when a file system with data of this node has fewer free bytes. Default 100 MB.
     pub min_free_bytes: u64,
-    /// Intake resumes when all have this many. Default half as much again as the least.
+    /// Intake resumes when all file systems have this many free bytes. Default 1.5 times the minimum.
     pub resume_free_bytes: u64,
     /// How often free space is checked. Default 1 s.
     pub interval: Duration,
 }
 
-/// Where the signing key is (`General.BCCSP`).
+/// Location of the signing key (`General.BCCSP`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bccsp {
     /// `SHA2` or `SHA3`.
@@ -181,10 +183,10 @@ pub struct Authentication {
     pub no_expiration_checks: bool,
 }
 
-/// When Broadcast answers SUCCESS; also the default of each stream (metadata `x-acknowledge` overrides it).
+/// When Broadcast responds with SUCCESS. The metadata `x-acknowledge` overrides this per stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// Once its chain has accepted the envelope, as in the reference.
+    /// Once the chain has accepted the envelope, as in Fabric.
     #[default]
     Accepted,
     /// Once its block is durable on this node and committed by the quorum.
@@ -195,7 +197,7 @@ pub enum Acknowledge {
 pub struct FileLedger {
     /// Data folder, created at start.
     pub location: PathBuf,
-    /// How many bytes of blocks are read a second to find damage; 0: none. Default 1 MB.
+    /// Bytes of blocks read per second to detect corruption; 0 disables the check. Default 1 MB.
     pub check_rate: u64,
     /// Size at which a file of blocks is closed. Default 64 MB.
     pub segment_bytes: u64,
@@ -209,7 +211,7 @@ pub struct FileLedger {
 pub struct Admin {
     /// Default `127.0.0.1:9443`.
     pub listen: Listen,
-    /// With TLS a verified client certificate is required; none: open to everybody who reaches it.
+    /// With TLS, a verified client certificate is required. If `None`, access is unauthenticated.
     pub tls: Option<ServerTls>,
 }
 
@@ -218,11 +220,11 @@ pub struct Admin {
 pub struct Operations {
     /// Default `127.0.0.1:0`, a free port.
     pub listen: Listen,
-    /// With TLS client certificates are verified if there are any; none: open to everybody who reaches it.
+    /// With TLS, client certificates are verified if presented. If `None`, access is unauthenticated.
     pub tls: Option<ServerTls>,
 }
 
-/// Section `ChannelParticipation`. The API is always on, whatever `Enabled` says.
+/// Section `ChannelParticipation`. The API is always on, regardless of `Enabled`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelParticipation {
     /// Largest REST request body, in bytes. Default 1 MiB.
@@ -250,8 +252,8 @@ impl Config {
         Ok(config)
     }
 
-    /// As [`read`](Self::read), with the text of the file. `file` appears in messages, and relative paths start from
-    /// its folder.
+    /// Like [`read`](Self::read), but takes the file's text. `file` appears in messages, and relative paths are
+    /// resolved against its folder.
     pub fn parse(file: &Path, text: &str, environment: &Environment) -> Result<Self, ConfigError> {
         let values = keys::TABLE.read(file, text, environment)?;
         let invalid = |problems| SettingsError::invalid(file, problems).into();

@@ -1,4 +1,4 @@
-//! How many blocks stay on the disk, and where the others go: `FileLedger.{Retain,Archive}`.
+//! Block retention and archive settings: `FileLedger.{Retain,Archive}`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::go_duration;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 
-/// The newest blocks of a channel, which stay on the disk at least.
+/// The minimum range of a channel's newest blocks to keep on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Window {
     Time(Duration),
@@ -30,7 +30,7 @@ impl Window {
     }
 }
 
-/// Every number needs a unit that can mean one thing only: `m` could be minutes or megabytes.
+/// Every number needs an unambiguous unit: `m` could be minutes or megabytes.
 impl FromStr for Window {
     type Err = &'static str;
 
@@ -64,7 +64,7 @@ impl fmt::Display for Window {
     }
 }
 
-/// Where closed segments are copied to.
+/// The destination of closed segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveLocation {
     Folder(PathBuf),
@@ -101,7 +101,7 @@ impl fmt::Display for ArchiveLocation {
 }
 
 impl ArchiveLocation {
-    /// A relative path starts from `base`.
+    /// Resolves a relative path against `base`.
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, &'static str> {
         let expected = "a folder, or s3://, gs:// or az:// with BUCKET/PREFIX is expected";
         let Some((scheme, rest)) = text.split_once("://") else {
@@ -129,7 +129,7 @@ impl ArchiveLocation {
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || "-._$".contains(c))
         {
-            return Err("a bucket's name has only letters, digits, dots, hyphens and underscores");
+            return Err("a bucket name may contain only letters, digits, dots, hyphens and underscores");
         }
         Ok(Self::Bucket {
             cloud,
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_needs_a_unit_that_means_one_thing() {
+    fn window_requires_an_unambiguous_unit() {
         for text in ["30d", "500 GB", "100000 blocks", "45s"] {
             assert_eq!(text.parse::<Window>().unwrap().to_string(), text);
         }

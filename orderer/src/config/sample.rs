@@ -30,13 +30,13 @@ fn the_shipped_sample_has_every_key_once_and_no_other() {
     let written = ::settings::table::written(&path, &text).expect("a file of settings");
     for key in KEYS {
         let times = written.iter().filter(|path| *path == key.path).count();
-        assert_eq!(times, 1, "{} stands {times} times in the sample", key.path);
+        assert_eq!(times, 1, "{} appears {times} times in the sample", key.path);
     }
     for path in &written {
         let is_section = KEYS.iter().any(|key| key.path.starts_with(&format!("{path}.")));
         assert!(
             is_section || KEYS.iter().any(|key| key.path == path),
-            "{path} is no key"
+            "{path} is not a known key"
         );
     }
 }
@@ -70,7 +70,7 @@ fn the_shipped_sample_has_the_defaults_except_where_it_says_packaged() {
             warnings: Vec::new(),
             ..defaults
         },
-        "what the node makes of them is the same as without a file"
+        "the resulting config equals the defaults"
     );
 }
 

@@ -19,7 +19,7 @@ pub const UNKNOWN: &str = "unknown";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MessageType(Option<HeaderType>);
 
-/// The named types, and one index for the others.
+/// Number of known types, plus one slot for all others.
 const TYPES: usize = 8;
 
 impl MessageType {
@@ -28,7 +28,7 @@ impl MessageType {
         Self(HeaderType::try_from(header_type).ok())
     }
 
-    /// The reference's label.
+    /// Returns the label that Fabric uses.
     pub fn name(self) -> &'static str {
         self.0.map_or(UNKNOWN, |known| known.as_str_name())
     }
@@ -45,9 +45,9 @@ impl MessageType {
 pub struct ChannelMetrics {
     id: ChannelId,
     families: Arc<Families>,
-    /// Locked while a series is looked up, so that none returns after the removal.
+    /// Locked during series lookup, so that no series reappears after removal.
     is_open: RwLock<bool>,
-    /// Of accepted envelopes, by type.
+    /// Metrics of accepted envelopes, by type.
     taken: [OnceLock<Answers>; TYPES],
     deliver: OnceLock<DeliverSeries>,
     raft: OnceLock<RaftSeries>,
@@ -65,7 +65,7 @@ pub struct ChannelMetrics {
 pub struct Answers {
     pub processed: Counter,
     pub validate: Histogram,
-    /// Time until the chain has accepted them.
+    /// Time until the chain accepts the envelopes.
     pub enqueue: Histogram,
 }
 
@@ -77,7 +77,7 @@ pub struct DeliverSeries {
 }
 
 impl DeliverSeries {
-    /// Counts the end of a request.
+    /// Counts a completed request.
     pub fn completed(&self, is_success: bool) {
         self.completed[usize::from(is_success)].inc();
     }
@@ -92,7 +92,7 @@ pub struct WritingSeries {
 }
 
 impl WritingSeries {
-    /// Notes that `blocks` were written with one sync, within `took`.
+    /// Records that `blocks` were written with one sync, which lasted `took`.
     pub fn synced(&self, blocks: usize, took: Duration) {
         let blocks = u64::try_from(blocks).unwrap_or(u64::MAX);
         if blocks > 0 {
@@ -101,7 +101,7 @@ impl WritingSeries {
         }
     }
 
-    /// Notes that a block is durable, which was queued at `since`.
+    /// Records that a block queued at `since` is now durable.
     pub fn durable(&self, since: Instant) {
         self.stage.observe_since(since, 1);
     }
@@ -111,18 +111,18 @@ impl WritingSeries {
 #[derive(Debug)]
 pub struct RaftSeries {
     pub config_proposals: Counter,
-    /// Other proposed envelopes.
+    /// Proposed non-config envelopes.
     pub normal_proposals: Counter,
     pub leader_changes: Counter,
     /// Envelopes that were not accepted.
     pub proposal_failures: Counter,
-    /// Time of writes to the log.
+    /// Log write latency.
     pub persist: Histogram,
     /// Block of the newest checkpoint.
     pub snapshot_block: Gauge,
 }
 
-/// Times of a BFT chain.
+/// Latency histograms of a BFT chain.
 #[derive(Debug)]
 pub struct BftSeries {
     pool: Histogram,
@@ -155,7 +155,7 @@ impl ChannelMetrics {
         super::Metrics::default().open_channel(id)
     }
 
-    /// Deletes the series with `forget`, for good.
+    /// Permanently deletes the series by calling `forget`.
     pub(super) fn end(&self, forget: impl FnOnce()) {
         let mut is_open = self.is_open.write();
         *is_open = false;
@@ -195,7 +195,7 @@ impl ChannelMetrics {
     }
 
     pub fn deliver(&self) -> &DeliverSeries {
-        // The reference has these labels for peers, which serve other kinds of blocks too.
+        // Fabric has these labels for peers, which also serve other kinds of blocks.
         let (filtered, data_type) = ("false", "block");
         self.deliver.get_or_init(|| {
             let deliver = &self.families.deliver;

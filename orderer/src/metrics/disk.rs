@@ -5,15 +5,15 @@ use std::path::Path;
 
 use rustix::fs::statvfs;
 
-/// A file system, in bytes.
+/// Size and free space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileSystem {
-    /// Bytes that this process may still write.
+    /// Bytes available to this process.
     pub free: u64,
     pub size: u64,
 }
 
-/// Reads the file system of `folder`. Blocks if that hangs.
+/// Queries the file system of `folder`. Blocks if the file system hangs.
 pub fn file_system(folder: &Path) -> io::Result<FileSystem> {
     let found = statvfs(folder)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);

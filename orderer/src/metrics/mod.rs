@@ -7,17 +7,17 @@
 //!                                       Metrics ── collect ──> text (scraped) or statsd (written each interval)
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`families`] | names, labels and buckets: those of the reference (`docs/spec/behaviour.md` §9.1), and those of Ordain |
+//! | [`families`] | names, labels and buckets of Fabric's metrics (`docs/spec/behaviour.md` §9.1) and Ordain's |
 //! | [`channel`] | [`ChannelMetrics`]: the metrics of one channel |
 //! | [`grpc`] | the metrics of gRPC methods |
 //! | [`disk`] | free space of file systems |
 //! | [`raft_log`] | measures writes to the raft log |
 //!
-//! Metrics are collected whatever `Metrics.Provider` says. An envelope costs a few atomic additions for each *batch* of its
-//! stream, for each offer to a chain and for each block, without locks or allocations. Values that are rarely read are not
-//! counted, but sampled when metrics are collected ([`Metrics::sample_with`]).
+//! Metrics are recorded regardless of `Metrics.Provider`. The cost is a few atomic additions per *batch* of a stream,
+//! per submission to a chain and per block, without locks or allocations. Rarely read values are sampled at collection
+//! time instead ([`Metrics::sample_with`]).
 
 pub mod channel;
 pub mod disk;
@@ -95,7 +95,7 @@ impl Metrics {
         });
         let channels = self.channels.load();
         let opened = channels.get(channel).map(Arc::clone);
-        // It was forgotten meanwhile: its metrics are not exposed.
+        // The channel was removed concurrently, so its metrics are not exposed.
         opened.unwrap_or_else(|| Arc::new(ChannelMetrics::new(channel.clone(), Arc::clone(&self.families))))
     }
 
@@ -104,7 +104,7 @@ impl Metrics {
         self.channels.load().get(channel).map(Arc::clone)
     }
 
-    /// Deletes the series of a removed channel, for good.
+    /// Permanently deletes the series of a removed channel.
     pub fn forget_channel(&self, channel: &ChannelId) {
         let forgotten = self.channel(channel.as_str());
         self.channels.rcu(|channels| {
@@ -144,7 +144,7 @@ impl Metrics {
         }
     }
 
-    /// Calls `sampler` before metrics are collected, to update gauges. It must be quick.
+    /// Registers `sampler` to update gauges before each collection. The sampler must be fast.
     pub fn sample_with(&self, sampler: impl Fn(&Self) + Send + Sync + 'static) {
         self.samplers.lock().push(Box::new(sampler));
     }
@@ -158,7 +158,7 @@ impl Metrics {
         self.registry.collect()
     }
 
-    /// All metrics in Prometheus format, with the content type. Blocks as [`collect`](Self::collect).
+    /// Renders all metrics in Prometheus format, with the content type. May block, like [`collect`](Self::collect).
     pub fn render(&self) -> (&'static str, Bytes) {
         (text::CONTENT_TYPE, Bytes::from(text::encode(&self.collect())))
     }

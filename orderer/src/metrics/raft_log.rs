@@ -9,7 +9,7 @@ use protos::ChannelId;
 use super::Metrics;
 use ::metrics::instrument::{Histogram, to_f64};
 
-/// Passes everything on to another log, and measures each durable write of all channels.
+/// Wraps a log and measures each durable write, across all channels.
 pub struct TimedLog {
     log: Arc<dyn Wal>,
     fsync: Histogram,

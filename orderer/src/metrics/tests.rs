@@ -13,7 +13,7 @@ fn channel(name: &str) -> ChannelId {
 }
 
 #[test]
-fn names_are_unique_and_of_the_characters_that_prometheus_takes() {
+fn names_are_unique_and_valid_for_prometheus() {
     let metrics = Metrics::default();
     let mut names = BTreeSet::new();
     for (description, kind) in metrics.registry().descriptions() {
@@ -27,7 +27,7 @@ fn names_are_unique_and_of_the_characters_that_prometheus_takes() {
 }
 
 #[test]
-fn every_series_of_a_forgotten_channel_goes_and_none_comes_back() {
+fn forgotten_channel_loses_all_series_permanently() {
     let metrics = Metrics::default();
     let (first, second) = (
         metrics.open_channel(&channel("ch1")),
@@ -61,7 +61,7 @@ fn first_id() -> &'static ChannelId {
 }
 
 #[test]
-fn a_channel_that_is_opened_again_begins_anew() {
+fn reopened_channel_starts_with_fresh_metrics() {
     let metrics = Metrics::default();
     let id = channel("ch");
     let before = metrics.open_channel(&id);
@@ -95,7 +95,7 @@ fn types_without_a_name_share_a_label() {
 }
 
 #[test]
-fn samplers_are_asked_before_anything_is_shown() {
+fn samplers_run_before_collection() {
     let metrics = Metrics::default();
     metrics.sample_with(|metrics| metrics.families().ordain.host.intake_paused.set_flag(true));
     assert!(text(&metrics).contains("\nordain_intake_paused 1\n"));

@@ -6,7 +6,7 @@ use rustix::process::umask;
 /// Makes all files that this process creates readable for its own user only: blocks are confidential. Call it before
 /// there are other threads.
 ///
-/// A stricter mask stays.
+/// A stricter existing umask is preserved.
 pub fn keep_private() {
     let before = umask(Mode::RWXG | Mode::RWXO);
     umask(before | Mode::RWXG | Mode::RWXO);

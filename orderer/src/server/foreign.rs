@@ -1,4 +1,4 @@
-//! Refuses to start on folders of a reference orderer, and changes nothing there.
+//! Refuses to start on the data folders of a Fabric orderer, and leaves them unchanged.
 
 use std::fs;
 use std::io;
@@ -9,12 +9,12 @@ use ledger::foreign::entries;
 
 use crate::config::Config;
 
-/// Created first in our raft log.
+/// The first entry created in Ordain's Raft log folder.
 const OWN_LOG: &str = ".raft-engine";
-/// Suffixes of the files in the reference's raft log and snapshots.
+/// File suffixes of Fabric's Raft log and snapshots.
 const LOG_SUFFIX: &str = ".wal";
 const SNAPSHOT_SUFFIX: &str = ".snap";
-/// First byte of the reference's snapshots, a protobuf field; ours begin with a version.
+/// First byte of a Fabric snapshot, a protobuf tag. Ordain's snapshots begin with a version.
 const SNAPSHOT_BEGIN: u8 = 0x08;
 
 /// Why a folder cannot be used.
@@ -24,11 +24,11 @@ pub enum ForeignError {
     Data(#[from] FactoryError),
     /// The folder of the raft log or of its checkpoints.
     #[error(
-        "{file} is part of a raft log of the reference implementation; nothing was changed. Name other folders in \
-         Consensus.WALDir and Consensus.SnapDir; `orderer ledger import --fabric` copies the channels"
+        "{file} is part of a Fabric Raft log; nothing was changed. Set Consensus.WALDir and \
+         Consensus.SnapDir to other folders; `orderer ledger import --fabric` copies the channels"
     )]
     Log {
-        /// The file that identifies it.
+        /// The file that identifies the folder as Fabric's.
         file: PathBuf,
     },
 }
@@ -48,7 +48,7 @@ pub fn refuse(config: &Config) -> Result<(), ForeignError> {
     log.map_or(Ok(()), |file| Err(ForeignError::Log { file }))
 }
 
-/// A file of a reference orderer's raft log; none once our log has begun, whatever is beside it.
+/// Finds a file of a Fabric Raft log. Returns `None` if Ordain's log exists, regardless of other files.
 fn find_log(wal_dir: &Path, snap_dir: &Path) -> io::Result<Option<PathBuf>> {
     if wal_dir.join(OWN_LOG).exists() {
         return Ok(None);
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_and_snapshots_of_the_reference_are_told_from_ours() {
+    fn fabric_logs_and_snapshots_are_detected() {
         let folder = tempfile::tempdir().unwrap();
         let (wal, snap) = (folder.path().join("wal"), folder.path().join("snap"));
         let find = || find_log(&wal, &snap).unwrap();

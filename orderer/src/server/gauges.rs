@@ -22,12 +22,12 @@ use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 const RAFT_LOG: &str = "raft_log";
 const DAY_SECONDS: f64 = 24.0 * 3600.0;
 
-/// When a certificate in use expires, if there is one. Called each time, since files are read again.
+/// Returns the expiry time of a certificate in use, if any. Called on each collection, because files are reloaded.
 pub(super) type CertificateEnd = Box<dyn Fn() -> Option<SystemTime> + Send + Sync>;
 
-/// What the gauges are read from.
+/// The data sources of the gauges.
 pub(super) struct GaugeSources {
-    /// Weak: the end of the node waits until the Manager is dropped.
+    /// A weak reference, because shutdown waits until the `Manager` is dropped.
     pub(super) manager: Weak<Manager>,
     pub(super) keys: Weak<KeyRotation>,
     pub(super) cluster: Arc<Cluster>,
@@ -163,12 +163,12 @@ fn sample_channel(
         }
         ChannelRole::None => None,
     };
-    // What a chain knew when it ended is outdated.
+    // The last status of a stopped chain is stale.
     match cluster.filter(|_| channel.health() == Health::Running) {
         Some((cluster, members, bft)) => {
             sample_consensus(counted, families, info, &cluster, &members, bft.is_some());
             if let Some(state) = bft {
-                counted.bft(); // so that all of its times exist from the start
+                counted.bft(); // creates all BFT histograms up front
                 let families = &families.smartbft;
                 families.sample(counted, &state, &cluster.members, log_files);
             }
@@ -232,7 +232,7 @@ fn forget_consensus(families: &Families, channel: &str) {
     }
 }
 
-/// The reference's numbers for relation and status (`docs/spec/behaviour.md` §4.2).
+/// Returns Fabric's numeric codes for relation and status (`docs/spec/behaviour.md` §4.2).
 fn codes(info: &ChannelInfo) -> (f64, f64) {
     let relation = match info.relation {
         Relation::Other => 0.0,
@@ -279,7 +279,7 @@ fn sample_consensus(
     let has_leader = cluster.leader.is_some();
     let active = if has_leader { members.active.len() } else { 0 };
     let size = cluster.members.len();
-    // So that all counters exist from the start.
+    // Create all counters up front.
     counted.raft();
     counted
         .member(&consensus.is_leader, &[])
@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_channel_that_is_ordered_here_no_longer_has_no_leader_by_this_node() {
+    fn channel_no_longer_ordered_here_reports_no_leader() {
         let metrics = Metrics::default();
         let id = ChannelId::parse("ch").unwrap();
         let counted = metrics.open_channel(&id);

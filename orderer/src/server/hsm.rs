@@ -10,7 +10,8 @@ use tokio::time::sleep;
 use crate::multichannel::Manager;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Until leadership is offered again. Nodes that share one HSM fail together, and would pass it round without a break.
+/// Delay between transfer attempts. Nodes that share an HSM fail together, and would otherwise pass leadership around
+/// continuously.
 const STEP_DOWN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Watches the HSM, if there is one, until the channels are dropped.
@@ -26,7 +27,7 @@ pub(super) fn start(manager: &Arc<Manager>) {
     });
 }
 
-/// Returns the pause before the next check.
+/// Returns the delay before the next check.
 fn check(manager: &Manager) -> Duration {
     if manager.node().identity.fault().is_none() {
         return CHECK_INTERVAL;

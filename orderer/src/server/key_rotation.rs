@@ -1,4 +1,5 @@
-//! New keys in this node's files: which channels' configs lack them, and the switch to new TLS keys without a restart.
+//! Key rotation: finds the channel configs that lack this node's new keys, and switches to new TLS keys without a
+//! restart.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -25,7 +26,7 @@ pub(super) struct KeyRotation {
     pub(super) manager: Weak<Manager>,
 }
 
-/// A pair in use, and the one with a new key in its files.
+/// A key pair in use, and its pending replacement on disk.
 struct PairOnDisk<'a> {
     in_use: &'a OwnPair,
     pending: Option<Arc<CertifiedKey>>,
@@ -54,7 +55,7 @@ impl KeyRotation {
         Ok(Some([PairOnDisk::read(server)?, PairOnDisk::read(client)?]))
     }
 
-    /// None if the channel does not list this node.
+    /// Returns `None` if the channel does not list this node.
     fn of_channel(
         &self,
         channel: &ChainSupport,
@@ -80,14 +81,14 @@ impl KeyRotation {
         })
     }
 
-    /// Logs a new enrolment key, which no reload puts to use.
+    /// Warns about a new enrolment key, because a reload does not activate it.
     pub(super) fn warn_of_new_enrolment_key(&self) {
         let manager = self.manager.upgrade();
         if let Some(file) = manager.and_then(|manager| new_enrolment_key(&self.general, &manager)) {
             tracing::warn!(
                 target: LOGGER,
-                "{} has a certificate with a different key, which takes effect on the next start: BFT channels know this node by \
-                 the old one; next: ordain config rotate",
+                "{} has a certificate with a different key, which takes effect on the next start: BFT \
+                 channels identify this node by the old key; next: ordain config rotate",
                 file.display()
             );
         }
@@ -102,7 +103,7 @@ impl NodeKeys for KeyRotation {
         let mut status = KeyStatus {
             msp_id: self.general.local_msp_id.clone(),
             enrolment: if has_new_enrolment_key {
-                // With its key: a config must not get a certificate that the node could not start with.
+                // Load the key too: a config must not receive a certificate that the node could not start with.
                 local_msp::load(&self.general)
                     .map_err(unusable)?
                     .certificate()
@@ -148,12 +149,12 @@ impl NodeKeys for KeyRotation {
         self.cluster.use_new_keys();
         self.puller.reconnect();
         manager.node().tls_key_changes.send_replace(());
-        tracing::info!(target: LOGGER, "The new TLS keys are in use towards other orderers");
+        tracing::info!(target: LOGGER, "The new TLS keys are in use for connections to other orderers");
         Ok(())
     }
 }
 
-/// Certificate files with a key that is not in use yet. Files that do not fit together are named by the log when they are read again.
+/// Returns certificate files whose key is not in use yet. Mismatched files are logged on reload.
 pub(super) fn new_key_files(general: &General, own: Option<&OwnPairs>, manager: &Manager) -> Vec<PathBuf> {
     let pairs = own.into_iter();
     let pairs = pairs.flat_map(|own| own.for_orderers().into_iter().chain(&own.client));
@@ -164,7 +165,7 @@ pub(super) fn new_key_files(general: &General, own: Option<&OwnPairs>, manager: 
     files
 }
 
-/// The file of the enrolment certificate, if it has a new key and a channel knows this node by the one in use.
+/// Returns the enrolment certificate's file if it has a new key and a channel identifies this node by the key in use.
 fn new_enrolment_key(general: &General, manager: &Manager) -> Option<PathBuf> {
     let in_use = manager.node().identity.certificate().public_key();
     let (file, text) = local_msp::certificate(&general.local_msp_dir.join("signcerts")).ok()?;
@@ -202,7 +203,7 @@ fn outdated(member: &Member, tls: &TlsCertificates, enrolment: &Certificate) -> 
     outdated.map(|(kind, _)| kind).collect()
 }
 
-/// Of two certificates in PEM.
+/// Whether two PEM certificates have the same public key.
 fn has_same_key(one: &[u8], other: &str) -> bool {
     TlsKey::of_pem(one).is_ok_and(|key| TlsKey::of_pem(other.as_bytes()).ok() == Some(key))
 }

@@ -41,7 +41,7 @@ pub(super) struct RunningListener {
     pub(super) serving: JoinHandle<()>,
 }
 
-/// What the gRPC listeners share.
+/// State shared by the gRPC listeners.
 pub(super) struct ListenerContext {
     pub(super) health: HealthReporter,
     pub(super) tasks: Tasks,
@@ -147,8 +147,8 @@ pub(super) async fn start_cluster(
         .map(Some)
 }
 
-/// Reads the certificates of the gRPC listeners and of outgoing calls. A fault in a pair that both use is reported as
-/// that of its listener.
+/// Reads the certificates of the gRPC listeners and of outgoing calls. An error in a shared key pair is attributed to
+/// the listener.
 pub(super) fn own_pairs(general: &General) -> Result<OwnPairs, RunError> {
     let cluster = general.cluster.listener.as_ref();
     let listeners = [

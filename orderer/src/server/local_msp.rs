@@ -15,7 +15,7 @@ use sdk::pkcs11::{self, Pkcs11Error};
 
 use crate::config::General;
 
-/// Why there is no signing identity.
+/// An error loading the signing identity.
 #[derive(Debug, thiserror::Error)]
 pub enum LocalMspError {
     /// A folder or file cannot be read.
@@ -25,13 +25,13 @@ pub enum LocalMspError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// A folder has no file.
+    /// A folder is empty.
     #[error("no file in {}", folder.display())]
     Empty { folder: PathBuf },
     /// None of the files is a certificate.
     #[error("none of the files in {} is a certificate", folder.display())]
     NoCertificate { folder: PathBuf },
-    /// No key fits the certificate.
+    /// No key matches the certificate.
     #[error("no private key in {} belongs to the certificate {}: {source}", keystore.display(), certificate.display())]
     NoKey {
         keystore: PathBuf,
@@ -45,7 +45,7 @@ pub enum LocalMspError {
 }
 
 impl LocalMspError {
-    /// The setting that an operator should look at.
+    /// Returns the setting that the operator should check.
     pub fn setting(&self) -> &'static str {
         match self {
             Self::Token(_) => "General.BCCSP.PKCS11",
@@ -59,7 +59,7 @@ pub fn load(general: &General) -> Result<SigningIdentity, LocalMspError> {
     load_observed(general, drop)
 }
 
-/// The same, and tells `on_signature` how long an HSM takes for each signature.
+/// Like [`load`], but calls `on_signature` with the duration of each HSM signature.
 pub fn load_observed(
     general: &General,
     on_signature: impl Fn(Duration) + Send + Sync + 'static,
@@ -76,7 +76,7 @@ pub fn load_observed(
     )?)
 }
 
-/// Reads the certificate alone, which needs no HSM.
+/// Reads only the certificate, which does not require the HSM.
 pub fn own_certificate(general: &General) -> Result<Certificate, LocalMspError> {
     let folder = general.local_msp_dir.join("signcerts");
     let (_, pem) = certificate(&folder)?;
@@ -125,7 +125,7 @@ pub(super) fn certificate(folder: &Path) -> Result<(PathBuf, String), LocalMspEr
     })
 }
 
-/// The files of a folder by name, at least one.
+/// Returns the files of a folder, sorted by name. Fails if there are none.
 fn files(folder: &Path) -> Result<Vec<PathBuf>, LocalMspError> {
     let unreadable = |source| LocalMspError::Unreadable {
         path: folder.to_owned(),

@@ -9,26 +9,26 @@
 //! SIGHUP -> TLS files again
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `node` | [`Node`]: its parts, and the order in which they start and stop |
 //! | `listeners`, [`routes`] | the listeners, and the services behind their gRPC methods |
-//! | `peer_network` | the other orderers, for the channels |
-//! | `authorities` | TLS authorities from the channels' configs |
-//! | [`archive`] | the folder or bucket that old blocks go to |
+//! | `peer_network` | gives the channels access to other orderers |
+//! | `authorities` | TLS CAs from the channel configs |
+//! | [`archive`] | the folder or bucket that stores old blocks |
 //! | `gauges` | metrics that are read from the node |
-//! | [`signals`], `running_node`, [`report`] | signals of the process, and what the node does on them |
-//! | [`shutdown`] | the order of stopping |
+//! | [`signals`], `running_node`, [`report`] | process signals and their handlers |
+//! | [`shutdown`] | the shutdown sequence |
 //! | [`operations`] | health, readiness, logging spec, metrics and version over HTTP |
 //! | `reload`, [`tls_files`] | TLS files: reloading, and warnings |
 //! | `key_rotation` | new keys in the files, and the switch to them |
 //! | [`disk_guard`] | stops intake before a disk is full |
 //! | `hsm` | hands leadership over while the HSM fails |
 //! | [`expiry`] | warns of certificates that expire |
-//! | [`local_msp`], [`foreign`] | this node's identity; refuses folders of a reference orderer |
+//! | [`local_msp`], [`foreign`] | this node's identity; rejects the folders of a Fabric orderer |
 //! | [`file_modes`], [`open_files`] | permissions of files, limit of open files |
 //!
-//! Not here: settings, logging and exit codes, which are the binary's.
+//! The binary handles settings, logging and exit codes.
 
 pub mod archive;
 mod authorities;
@@ -73,12 +73,12 @@ pub use http_server::{guarded, http2 as connections};
 pub use node::Node;
 
 /// How long tasks may run after everything else has stopped.
-const RUNTIME_STOP_TIME_MAX: Duration = Duration::from_secs(1);
+const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long ledgers may take to close.
-const WRITERS_STOP_TIME_MAX: Duration = Duration::from_secs(1);
+const WRITERS_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the start waits for an HSM that is unreachable. Long enough that systemd's limit on restarts is never reached.
+/// How long startup waits for an unreachable HSM. Long enough that systemd's restart limit is never reached.
 const HSM_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
 /// The first and the longest delay between attempts. Cloud HSMs count each attempt against a quota.
 const HSM_RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
@@ -86,19 +86,19 @@ const HSM_RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Dura
 /// Why the node does not start, or stops without a signal.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// Threads or signal handlers.
+    /// Threads or signal handlers could not be set up.
     #[error("cannot start: {0}")]
     Runtime(std::io::Error),
-    /// This node's certificate and key.
+    /// This node's certificate or key could not be loaded.
     #[error("{setting}: {0}", setting = .0.setting())]
     LocalMsp(#[from] LocalMspError),
-    #[error("{0}; start the node again, and report this bug with the log")]
+    #[error("{0}; restart the node, and report this bug with the log")]
     Task(TaskFailure),
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),
     #[error("FileLedger.Archive: {0}")]
     Archive(archive::OpenError),
-    /// A folder of a reference orderer.
+    /// A folder belongs to a Fabric orderer.
     #[error(transparent)]
     Foreign(#[from] ForeignError),
     #[error("TLS of the {listener} listener: {source}")]
@@ -106,7 +106,7 @@ pub enum RunError {
         listener: &'static str,
         source: Box<TlsError>,
     },
-    /// The TLS files for outgoing calls.
+    /// The TLS files for outgoing calls are invalid.
     #[error("TLS of calls to other orderers: {0}")]
     ClusterTls(Box<TlsError>),
     #[error("cannot listen on {address} ({listener}): {source}")]
@@ -125,12 +125,12 @@ impl RunError {
     }
 }
 
-/// Runs the node until a signal ends it or a background task fails. The operations listener changes `loggers`.
+/// Runs the node until a signal stops it or a background task fails. The operations listener can reconfigure `loggers`.
 pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
     file_modes::keep_private();
     sdk::pkcs11::spawn_threads_with(|name, work| supervisor::Task::scoped(name).spawn_thread(work));
     let files_max = open_files::raise_bound();
-    tracing::debug!(target: LOGGER, "at most {files_max:?} files may be open");
+    tracing::debug!(target: LOGGER, "the open file limit is {files_max:?}");
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -167,14 +167,14 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
         Ok::<_, RunError>((context, operations, failure))
     });
     // The tasks own the channels; when these are dropped, their writers close the ledgers.
-    runtime.shutdown_timeout(RUNTIME_STOP_TIME_MAX);
+    runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
     let (context, operations, failure) = served?;
     wait_for_writers(&context);
     operations.stop();
     failure.map_or(Ok(()), |failure| Err(RunError::Task(failure)))
 }
 
-/// None if a signal ends the wait.
+/// Returns `None` if a signal interrupts the wait.
 async fn prepare_when_hsm_is_reachable(
     config: &Config,
     metrics: &Arc<Metrics>,
@@ -195,11 +195,11 @@ async fn prepare_when_hsm_is_reachable(
     }
 }
 
-/// Waits until every ledger is closed, so that the next start has nothing to repair. A ledger on a disk that hangs is
-/// left behind: what it has acknowledged is durable.
+/// Waits until every ledger is closed, so that the next start has nothing to repair. A ledger on a hung disk is
+/// abandoned; its acknowledged blocks are already durable.
 fn wait_for_writers(context: &Weak<NodeContext>) {
     let began = Instant::now();
-    while context.strong_count() > 0 && began.elapsed() < WRITERS_STOP_TIME_MAX {
+    while context.strong_count() > 0 && began.elapsed() < WRITERS_STOP_TIMEOUT {
         std::thread::sleep(Duration::from_millis(2));
     }
 }

@@ -57,12 +57,12 @@ pub struct Node {
     tasks: Tasks,
     /// Set to the reason once only a restart can repair the raft log.
     raft_log_needs_restart: Arc<OnceLock<String>>,
-    /// Chains rest until this is true.
+    /// Chains stay idle until this is true.
     serving: watch::Sender<bool>,
     /// The gRPC health service.
     health: HealthReporter,
     grpc: RunningListener,
-    /// None: other orderers use `grpc`.
+    /// The cluster listener. If `None`, other orderers use `grpc`.
     orderers: Option<RunningListener>,
     admin: RunningListener,
     /// True once the chains have stopped.
@@ -84,7 +84,7 @@ impl Node {
         self.serving.send_replace(true);
     }
 
-    /// As [`start`](Self::start), but the chains rest: envelopes wait as for a leader.
+    /// Like [`start`](Self::start), but leaves the chains idle: envelopes wait as if there were no leader.
     pub(super) async fn prepare(config: &Config, metrics: Arc<Metrics>) -> Result<Self, RunError> {
         let cluster_error = |source| RunError::ClusterTls(Box::new(source));
         let own = own_pairs(&config.general)?;
@@ -138,7 +138,7 @@ impl Node {
         let orderers = start_cluster(config, &manager, ingress.clone(), &front).await?;
         let shared = orderers.is_none().then_some(ingress);
         let grpc = start_grpc(config, &manager, shared, front).await?;
-        tell_health(&health, ServingStatus::Serving, orderers.is_none()).await;
+        set_health(&health, ServingStatus::Serving, orderers.is_none()).await;
         let acceptors = [Some(&grpc), orderers.as_ref()].into_iter().flatten();
         let acceptors = acceptors.map(|listening| listening.acceptor.clone()).collect();
         authorities::start(&manager, &cluster, acceptors);
@@ -209,7 +209,7 @@ impl Node {
         Arc::clone(&self.raft_log_needs_restart)
     }
 
-    /// What signals act on: this node and its operations listener.
+    /// Returns the target of signal handlers: this node and its operations listener.
     pub(super) fn running(&self, operations: &Operations) -> RunningNode {
         let listeners = [Some(&self.grpc), self.orderers.as_ref(), Some(&self.admin)];
         let listener = |listening: &RunningListener| Listener {
@@ -235,7 +235,7 @@ impl Node {
         }
     }
 
-    /// Stops in the order of [`shutdown`], within a bound.
+    /// Stops the node in the order described in [`shutdown`], in bounded time.
     pub async fn stop(self) {
         let Self {
             manager,
@@ -249,19 +249,19 @@ impl Node {
             ..
         } = self;
         // Before anything else stops, so that load balancers use other nodes from now on.
-        tell_health(&health, ServingStatus::NotServing, orderers.is_none()).await;
+        set_health(&health, ServingStatus::NotServing, orderers.is_none()).await;
         let listeners = [Some(grpc), orderers, Some(admin)].into_iter().flatten();
         let servers = listeners.map(|listening| listening.serving).collect();
         shutdown::drain(&manager, &stopping, &stop, servers).await;
         if let Some(statsd) = statsd {
-            // It ends by itself, a bounded time after `stop`.
+            // The task exits within a bounded time after `stop`.
             let _ = statsd.await;
         }
     }
 }
 
 /// Sets the status of the node and of each service: probes may ask for one by name.
-async fn tell_health(health: &HealthReporter, status: ServingStatus, with_cluster: bool) {
+async fn set_health(health: &HealthReporter, status: ServingStatus, with_cluster: bool) {
     let services = ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"];
     for service in services
         .into_iter()
@@ -271,14 +271,14 @@ async fn tell_health(health: &HealthReporter, status: ServingStatus, with_cluste
     }
 }
 
-/// What the node gives to its channels.
+/// Node-wide services shared with the channels.
 struct Common {
     metrics: Arc<Metrics>,
     telemetry: Option<Telemetry>,
     consenters: Arc<ConsenterTable>,
 }
 
-/// Starts what looks after certificates, disks, the HSM and old blocks while the node runs.
+/// Starts the background tasks for certificates, disks, the HSM and old blocks.
 fn start_maintenance(config: &Config, manager: &Arc<Manager>, own: OwnPairs) {
     for warning in tls_files::warnings(config) {
         tracing::warn!(target: LOGGER, "{warning}");

@@ -5,7 +5,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Raises the soft limit of open files to the hard one. Each channel has up to two open, and the usual limit of 1024 is
 /// for programs with `select`.
 ///
-/// Returns the limit from now on, if there is one.
+/// Returns the resulting limit, if there is one.
 pub fn raise_bound() -> Option<u64> {
     let before = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bound_is_as_high_as_it_may_be() {
+    fn soft_limit_is_raised_to_the_hard_limit() {
         assert_eq!(raise_bound(), getrlimit(Resource::Nofile).maximum);
     }
 }

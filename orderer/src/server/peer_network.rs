@@ -1,4 +1,4 @@
-//! The other orderers, for the channels: messages by `cluster`, blocks by `catchup` and `onboarding`.
+//! Gives the channels access to other orderers: messages through `cluster`, blocks through `catchup` and `onboarding`.
 
 use std::sync::Arc;
 

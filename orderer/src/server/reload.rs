@@ -1,10 +1,10 @@
-//! Reads TLS files again when they change (`General.CertReloadInterval`), as on SIGHUP.
+//! Reloads TLS files when they change (`General.CertReloadInterval`), as on SIGHUP.
 //!
-//! Files that do not fit together leave the old ones in use, with the reason in the log; the next change is another
+//! If the files do not match, the old ones stay in use and the reason is logged. The next change triggers another
 //! attempt.
 //!
-//! The enrollment certificate and its key are read at the start only: others must be prepared before another identity
-//! signs blocks.
+//! The enrollment certificate and its key are read only at startup, because other nodes must be prepared before a new
+//! identity signs blocks.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::server::expiry::files::listeners;
 use crate::server::local_msp;
 use crate::server::running_node::RunningNode;
 
-/// Watches the TLS files in `config`, if that is enabled. Must be called within a `tokio` runtime; ends with it.
+/// Watches the TLS files in `config`, if enabled. Must be called within a `tokio` runtime, and stops with it.
 pub(super) fn start(config: &Config, node: Arc<RunningNode>) {
     if let Some(interval) = config.general.cert_reload_interval {
         watch(files(config), interval, move || node.reload());
     }
 }
 
-/// All TLS files in the settings, and the enrolment certificate, of whose new key the log warns.
+/// Returns all TLS files in the settings, plus the enrolment certificate so that a new key is logged.
 fn files(config: &Config) -> Vec<PathBuf> {
     let signcerts = config.general.local_msp_dir.join("signcerts");
     let mut files = Vec::from_iter(local_msp::certificate(&signcerts).map(|(file, _)| file));

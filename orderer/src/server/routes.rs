@@ -28,7 +28,7 @@ const BROADCAST: &str = "/orderer.AtomicBroadcast/Broadcast";
 const DELIVER: &str = "/orderer.AtomicBroadcast/Deliver";
 /// Prefix of the standard health service.
 const HEALTH: &str = "/grpc.health.v1.Health/";
-/// Its unary method.
+/// Path of the health service's unary method.
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 
 /// The services of the listener for clients.
@@ -36,14 +36,14 @@ const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 pub struct Routes {
     broadcast: Arc<Broadcast>,
     deliver: Deliver,
-    /// None: other orderers have a listener of their own.
+    /// `None` if other orderers use a separate listener.
     step: Option<Step>,
     health: HealthServer<HealthService>,
     health_check: Arc<Method>,
 }
 
-/// The services of a listener for other orderers. It serves blocks too, since they may not reach the listener for
-/// clients.
+/// The services of the cluster listener. It also serves blocks, because other orderers may be unable to reach the
+/// client listener.
 #[derive(Clone)]
 pub struct ClusterRoutes {
     pub step: Step,
@@ -55,7 +55,7 @@ pub type Reply = Response<AnyBody>;
 type AnyBody = Either<ReplyBody, TonicBody>;
 
 impl Routes {
-    /// Serves these, and the standard health service with the status in `health`.
+    /// Creates routes for the given services, and for the standard health service with the status in `health`.
     pub fn new(broadcast: Broadcast, deliver: Deliver, step: Option<Step>, health: HealthReporter) -> Self {
         let health = HealthService::from_health_reporter(health);
         Self {
@@ -95,7 +95,7 @@ impl Routes {
         match self.health.clone().oneshot(request).await {
             Ok(response) => {
                 if let Some(mut check) = check {
-                    // A refusal has its status in the headers.
+                    // An error response carries its status in the headers.
                     check.end(
                         Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code()),
                     );
@@ -155,7 +155,7 @@ where
     deliver.call(request, client)
 }
 
-/// Serves the methods for other orderers, if `step` is here.
+/// Serves the cluster methods, if `step` is set.
 fn call_cluster<B>(step: Option<&Step>, request: Request<B>, peer: &Peer) -> Response<ReplyBody>
 where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -176,7 +176,7 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// The answer on a connection above the limit.
+/// The response on a connection that exceeds the limit.
 fn too_many_connections() -> Reply {
     let text = "this listener has reached its limit of connections (General.Limits.Connections)";
     codec::refusal(&Status::unavailable(text), Call::unseen()).map(Either::Left)

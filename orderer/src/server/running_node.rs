@@ -1,4 +1,4 @@
-//! The running node, as the handlers of signals use it.
+//! The signal handlers' view of the running node.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use crate::multichannel::{ChainSupport, ChannelRole, Manager};
 use crate::tasks::Tasks;
 use crate::tls::Acceptor;
 
-/// The running node. Has no strong reference to its channels, which would delay the end.
+/// The running node. Holds no strong reference to its channels, which would delay shutdown.
 pub(super) struct RunningNode {
     pub(super) manager: Weak<Manager>,
     pub(super) cluster: Arc<Cluster>,
@@ -35,22 +35,22 @@ pub(super) struct Listener {
 }
 
 impl RunningNode {
-    /// Reads the TLS files of all listeners and of outgoing calls again, for new connections. A certificate with
-    /// another key is not used while other orderers know this node by the old one. Invalid files change nothing.
+    /// Reloads the TLS files of all listeners and of outgoing calls, for new connections. A certificate with a
+    /// different key is not used while other orderers identify this node by the old key. Invalid files are ignored.
     pub(super) fn reload(&self) {
         let with_tls = self
             .listeners
             .iter()
             .filter(|listener| listener.acceptor.is_tls());
         for Listener { name, acceptor, .. } in with_tls {
-            tell_reloaded(&format!("the {name} listener"), acceptor.reload());
+            log_reload(&format!("the {name} listener"), acceptor.reload());
         }
-        tell_reloaded("calls to other orderers", self.cluster.reload());
-        tell_reloaded("block requests to other orderers", self.puller.reload());
+        log_reload("calls to other orderers", self.cluster.reload());
+        log_reload("block requests to other orderers", self.puller.reload());
         self.keys.warn_of_new_enrolment_key();
     }
 
-    /// Describes its listeners, channels and tasks, in lines.
+    /// Returns a multi-line description of the listeners, channels and tasks.
     pub(super) fn describe(&self) -> String {
         let mut text = "listeners:\n".to_owned();
         // Writing to a String cannot fail.
@@ -61,10 +61,10 @@ impl RunningNode {
             }
             text.push('\n');
         }
-        let _ = write!(text, "calls and requests under way:\n{}", self.tasks.describe());
+        let _ = write!(text, "calls and requests in progress:\n{}", self.tasks.describe());
         text.push_str("channels:\n");
         let Some(manager) = self.manager.upgrade() else {
-            return text + "  they are closed";
+            return text + "  closed";
         };
         let channels = manager.channels();
         let mut channels: Vec<_> = channels.values().collect();
@@ -122,9 +122,11 @@ fn describe_cluster(cluster: &ClusterStatus) -> String {
     text
 }
 
-fn tell_reloaded<E: std::fmt::Display>(whose: &str, outcome: Result<(), E>) {
+fn log_reload<E: std::fmt::Display>(component: &str, outcome: Result<(), E>) {
     match outcome {
-        Ok(()) => tracing::info!(target: LOGGER, "TLS files of {whose} are read again"),
-        Err(error) => tracing::error!(target: LOGGER, "TLS files of {whose} are kept as they were: {error}"),
+        Ok(()) => tracing::info!(target: LOGGER, "TLS files of {component} were reloaded"),
+        Err(error) => {
+            tracing::error!(target: LOGGER, "TLS files of {component} are kept as they were: {error}")
+        }
     }
 }

@@ -2,10 +2,10 @@
 //!
 //! 1. Intake: every envelope is refused with `SERVICE_UNAVAILABLE`.
 //! 2. Chains: accepted envelopes are ordered and written; leadership goes to another member first.
-//! 3. Streams: deliver streams send the blocks there are, and end; idle broadcast streams end.
+//! 3. Streams: deliver streams send the remaining blocks and close; idle broadcast streams close.
 //! 4. Listeners: connections are closed.
 //!
-//! Each step has a bound, so the process ends within [`TIME_MAX`], whatever member, disk or client hangs.
+//! Each step has a timeout, so the process exits within [`TIME_MAX`] even if a member, disk or client hangs.
 
 use std::time::{Duration, Instant};
 
@@ -16,9 +16,9 @@ use tokio_util::sync::CancellationToken;
 use crate::LOGGER;
 use crate::multichannel::Manager;
 
-/// Bound for all steps.
+/// Timeout for the whole shutdown.
 pub const TIME_MAX: Duration = Duration::from_secs(10);
-const CHAINS_TIME_MAX: Duration = Duration::from_secs(6);
+const CHAINS_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Stops a node in order; `servers` are the tasks of its listeners.
 pub async fn drain(
@@ -29,11 +29,11 @@ pub async fn drain(
 ) {
     let whole = async {
         manager.close_intake();
-        if tokio::time::timeout(CHAINS_TIME_MAX, manager.halt())
+        if tokio::time::timeout(CHAINS_TIMEOUT, manager.halt())
             .await
             .is_err()
         {
-            tracing::warn!(target: LOGGER, "chains did not stop within {CHAINS_TIME_MAX:?}; stopping without them");
+            tracing::warn!(target: LOGGER, "chains did not stop within {CHAINS_TIMEOUT:?}; stopping without them");
         }
         stopping.send_replace(true);
         stop.cancel();
@@ -41,7 +41,7 @@ pub async fn drain(
     };
     let began = Instant::now();
     if tokio::time::timeout(TIME_MAX, whole).await.is_err() {
-        tracing::warn!(target: LOGGER, "stopping took more than {TIME_MAX:?}; ending what is left");
+        tracing::warn!(target: LOGGER, "shutdown took more than {TIME_MAX:?}; aborting the remaining tasks");
     }
     tracing::info!(target: LOGGER, "Stopped after {:.3} s", began.elapsed().as_secs_f64());
 }

@@ -1,14 +1,14 @@
-//! Handles signals on a thread of its own, so that they work even if the node hangs.
+//! Handles signals on a dedicated thread, so that they work even if the node hangs.
 //!
-//! | signal | what happens |
+//! | signal | effect |
 //! |---|---|
-//! | SIGTERM, SIGINT | the node ends in order ([`shutdown`](crate::server::shutdown)); the second one ends it at once |
+//! | SIGTERM, SIGINT | graceful shutdown ([`shutdown`](crate::server::shutdown)); a second signal exits immediately |
 //! | SIGUSR1 | threads and tasks are logged ([`report`]) |
-//! | SIGHUP | files are read again |
-//! | SIGQUIT | the report, then the end at once with [`QUIT_STATUS`] |
+//! | SIGHUP | files are reloaded |
+//! | SIGQUIT | logs the report, then exits immediately with [`QUIT_STATUS`] |
 //!
-//! A process that ends at once has the exit status of one that was killed: 128 and the signal's number. What it has
-//! acknowledged as durable is durable.
+//! After a second signal, the exit status is that of a killed process: 128 plus the signal number. Data acknowledged as
+//! durable is not lost.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -61,13 +61,13 @@ impl Signals {
         Ok(Self { node, ended })
     }
 
-    /// Lets `node` handle signals, on the present runtime.
+    /// Routes signals to `node`, on the current runtime.
     pub(super) fn serve(&self, node: Arc<RunningNode>) {
         // There is one node in a process.
         let _ = self.node.0.set((node, Handle::current()));
     }
 
-    /// Ready when a signal asks the process to end.
+    /// Completes when a signal requests shutdown.
     pub async fn ended(&mut self) {
         // If the thread has failed, the supervisor stops the node.
         stop_begun(&mut self.ended).await;
@@ -157,7 +157,7 @@ impl SignalLoop {
 
     fn reload(&self) {
         if let Some((node, runtime)) = self.node.0.get() {
-            // It may start tasks.
+            // Reloading may spawn tasks.
             let _entered = runtime.enter();
             node.reload();
         }

@@ -10,7 +10,7 @@ use crate::tls::files::certificates;
 /// Mode bits that let the group or everybody read a file.
 const OTHERS_READ: u32 = 0o044;
 
-/// A warning for each private key that others may read, and for each authority that cannot be read.
+/// Returns a warning for each private key that other users can read, and for each unreadable CA file.
 pub fn warnings(config: &Config) -> Vec<String> {
     [exposed_keys(config), unread_authorities(config)].concat()
 }
@@ -20,15 +20,15 @@ pub fn exposed_keys(config: &Config) -> Vec<String> {
     let open = private_keys(config).into_iter().filter(|file| others_read(file));
     let open = open.map(|file| {
         format!(
-            "the private key {} can be read by others than its owner: chmod 600",
+            "the private key {} is readable by other users: chmod 600",
             file.display()
         )
     });
     open.collect()
 }
 
-/// Unreadable `TLS.RootCAs` of the listeners, which nothing is verified with. The reference does not start with them;
-/// here they are harmless.
+/// Reports unreadable `TLS.RootCAs` files of the listeners. Fabric refuses to start in this case; Ordain does not use
+/// the files.
 pub fn unread_authorities(config: &Config) -> Vec<String> {
     let sections = [
         ("General", config.general.tls.as_ref()),

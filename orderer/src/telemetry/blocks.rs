@@ -8,9 +8,9 @@ use protos::{BlockNumber, ChannelId};
 use super::EnvelopeTrace;
 use super::span::{Attribute, Ids, Period, Span};
 
-/// Blocks remembered; the oldest are forgotten first.
+/// Maximum number of tracked blocks; the oldest are evicted first.
 const BLOCKS_MAX: usize = 4096;
-/// Envelopes of one block that wait for its delivery.
+/// Maximum number of envelopes per block that wait for its delivery.
 const WAITING_MAX: usize = 128;
 
 /// The blocks of all channels.
@@ -27,7 +27,7 @@ type Key = (String, BlockNumber);
 struct Block {
     written: Option<Period>,
     delivered: Option<Period>,
-    /// Traces of its envelopes that lack the delivery.
+    /// Traces of the block's envelopes that have no delivery span yet.
     waiting: Vec<Ids>,
 }
 
@@ -36,10 +36,10 @@ impl Blocks {
         self.block(channel.as_str(), number).written = Some(period);
     }
 
-    /// Returns the spans of the envelopes that waited for this.
+    /// Records a delivery, and returns the spans of the envelopes that were waiting for it.
     pub(super) fn delivered(&mut self, channel: &str, number: BlockNumber, period: Period) -> Vec<Span> {
         let Some(block) = self.known.get_mut(&(channel.to_owned(), number)) else {
-            return Vec::new(); // forgotten
+            return Vec::new(); // already evicted
         };
         if block.delivered.is_some() {
             return Vec::new();

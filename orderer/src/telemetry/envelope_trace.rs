@@ -7,7 +7,7 @@ use protos::BlockNumber;
 use super::parent::TraceParent;
 use super::span::{Attribute, Ids, Period, Span};
 
-/// The times of an envelope so far.
+/// The timestamps recorded for an envelope so far.
 #[derive(Clone, Debug)]
 pub struct EnvelopeTrace {
     ids: Ids,
@@ -26,12 +26,12 @@ impl EnvelopeTrace {
         }
     }
 
-    /// Notes the end of the checks.
+    /// Records the end of validation.
     pub fn checked(&mut self) {
         self.checked = Some(SystemTime::now());
     }
 
-    /// Notes that the chain has accepted it.
+    /// Records that the chain has accepted the envelope.
     pub fn enqueued(&mut self) {
         self.enqueued = Some(SystemTime::now());
     }
@@ -49,7 +49,7 @@ impl EnvelopeTrace {
         spans
     }
 
-    /// The spans of an envelope in block `number`; `written` is none if that block was forgotten.
+    /// Returns the spans of an envelope in block `number`. `written` is `None` if the block was evicted.
     pub(super) fn spans(
         &self,
         channel: &str,
@@ -76,7 +76,7 @@ impl EnvelopeTrace {
         spans
     }
 
-    /// The root, then the spans before the chain.
+    /// Returns the root span, followed by the spans that precede the chain.
     fn intake_spans(&self, channel: &str, now: SystemTime) -> Vec<Span> {
         let whole = Period {
             begin: self.received,

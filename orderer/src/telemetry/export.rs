@@ -1,4 +1,4 @@
-//! The task that sends spans to the collector: those of a second together, each request on a connection of its own.
+//! The task that sends spans to the collector, batched per second, with a new connection for each request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,10 +18,10 @@ use crate::LOGGER;
 
 /// Time between two requests.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Most spans in one request.
+/// Maximum number of spans per request.
 const SPANS_MAX: usize = 512;
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
-/// Shortest time between two log lines about lost spans.
+/// Minimum interval between log lines about lost spans.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Logs spans that could not be sent.
@@ -38,7 +38,7 @@ impl LostSpans {
     pub(super) fn add(&self, count: usize, reason: &str) {
         if let Some(suppressed) = self.0.admit((), Instant::now()) {
             let more = suppressed_note(suppressed);
-            tracing::warn!(target: LOGGER, "{count} spans are not sent to the collector: {reason}{more}");
+            tracing::warn!(target: LOGGER, "{count} spans were not sent to the collector: {reason}{more}");
         }
     }
 }
@@ -60,7 +60,7 @@ pub(super) async fn run(endpoint: Uri, mut queued: mpsc::Receiver<Vec<Span>>, lo
     }
 }
 
-/// Adds the spans that come within [`INTERVAL`].
+/// Adds the spans that arrive within [`INTERVAL`].
 async fn gather(spans: &mut Vec<Span>, queued: &mut mpsc::Receiver<Vec<Span>>) {
     let full = async {
         while spans.len() < SPANS_MAX {
@@ -76,7 +76,7 @@ async fn gather(spans: &mut Vec<Span>, queued: &mut mpsc::Receiver<Vec<Span>>) {
 /// Why the collector did not accept a request.
 #[derive(Debug, thiserror::Error)]
 enum ExportError {
-    #[error("it has no host")]
+    #[error("the endpoint has no host")]
     NoHost,
     #[error(transparent)]
     Connect(#[from] std::io::Error),
@@ -84,16 +84,16 @@ enum ExportError {
     Request(#[from] http::Error),
     #[error(transparent)]
     Http(#[from] hyper::Error),
-    #[error("it answered {0}")]
+    #[error("the collector responded with {0}")]
     Status(http::StatusCode),
-    #[error("no answer within {REQUEST_TIME_MAX:?}")]
+    #[error("no response within {REQUEST_TIME_MAX:?}")]
     Timeout,
 }
 
 async fn post(endpoint: &Uri, body: String) -> Result<(), ExportError> {
     let authority = endpoint.authority().ok_or(ExportError::NoHost)?;
     let port = authority.port_u16().unwrap_or(80);
-    // In a URI an IPv6 address has brackets, for the resolver it has none.
+    // An IPv6 address is bracketed in a URI, but the resolver expects no brackets.
     let host = authority.host().trim_matches(['[', ']']);
     let stream = TcpStream::connect((host, port)).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_collector_is_reached_at_an_address_of_either_kind() {
+    async fn collector_is_reachable_over_ipv4_and_ipv6() {
         for address in ["127.0.0.1:0", "[::1]:0"] {
             let Ok(listener) = TcpListener::bind(address).await else {
                 assert_ne!(address, "127.0.0.1:0");

@@ -6,23 +6,25 @@
 //! deliver: block n from .. to ─────────────────────────> blocks ─────────────────────────────┘   OTLP over HTTP
 //! ```
 //!
-//! The root span `broadcast` lasts from the receipt of the envelope until it is durable. Below it are `validate`, `order`
-//! (to the chain's intake), `consensus` (until its block is handed over to be written), `write`, and `deliver`, the first
-//! time that a client was sent the block. All carry the channel, and those of a block its number.
+//! The root span `broadcast` lasts from receipt of the envelope until it is durable. Its children are `validate`,
+//! `order` (until the chain accepts it), `consensus` (until its block is passed to the writer), `write`, and `deliver`
+//! (the first delivery of the block to a client). All spans carry the channel, and block-related spans also carry the
+//! block number.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `envelope_trace` | [`EnvelopeTrace`]: the times of one envelope so far |
+//! | `envelope_trace` | [`EnvelopeTrace`]: the timestamps of one envelope |
 //! | `parent` | [`TraceParent`]: the client's trace, which an envelope's spans join |
 //! | `blocks` | when recent blocks were written and delivered |
-//! | [`span`] | spans, and their form in OTLP |
-//! | `export` | the task that sends them |
+//! | [`span`] | spans and their OTLP encoding |
+//! | `export` | the task that sends spans |
 //!
-//! Off by default; an envelope then costs one comparison. A sampled one is enqueued by itself. Nothing waits for the
-//! collector: queues are bounded, and what it does not take in time is dropped and logged.
+//! Tracing is off by default, which costs one comparison per envelope. A sampled envelope is enqueued individually.
+//! Nothing waits for the collector: queues are bounded, and spans that it does not accept in time are dropped and
+//! logged.
 //!
-//! The JSON form of OTLP is written here: the SDK would bring some thirty packages into every build for five kinds of
-//! spans.
+//! The OTLP JSON encoding is implemented here, because the SDK would add about thirty packages to every build for five
+//! kinds of spans.
 
 mod blocks;
 mod envelope_trace;
@@ -45,9 +47,9 @@ use span::{Period, Span};
 pub use envelope_trace::EnvelopeTrace;
 pub use parent::TraceParent;
 
-/// Traces that wait for the exporter.
+/// Maximum number of traces queued for the exporter.
 const QUEUE_MAX: usize = 4096;
-/// Longest trace of an envelope whose client does not wait for the block.
+/// Trace timeout for an envelope whose client does not wait for the block.
 const TRACE_TIME_MAX: Duration = Duration::from_mins(2);
 
 /// Collects traces and exports them. Clones share everything.
@@ -63,7 +65,7 @@ struct Shared {
     lost: Arc<export::LostSpans>,
 }
 
-/// Why a traced envelope is in no block.
+/// Why a traced envelope was not included in a block.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvelopeLost {
     #[error(transparent)]
@@ -100,13 +102,13 @@ impl Telemetry {
         is_sampled.then(|| EnvelopeTrace::begin(SystemTime::now(), parent))
     }
 
-    /// Notes that a block is durable, which was handed over to be written at `since`.
+    /// Records that a block, passed to the writer at `since`, is now durable.
     pub fn written(&self, channel: &ChannelId, number: BlockNumber, since: SystemTime) {
         let period = Period::since(since);
         self.0.blocks.lock().written(channel, number, period);
     }
 
-    /// Notes that a block was sent to a client, from `since` on. Only the first time counts.
+    /// Records a delivery of a block that started at `since`. Only the first delivery is traced.
     pub fn delivered(&self, channel: &str, number: BlockNumber, since: SystemTime) {
         let period = Period::since(since);
         let waiting = self.0.blocks.lock().delivered(channel, number, period);
@@ -142,7 +144,7 @@ impl Telemetry {
         self.export(trace.failed(channel, reason, SystemTime::now()));
     }
 
-    /// Ends a trace once `outcome` is known, on a task of its own.
+    /// Ends a trace in a separate task once `outcome` is known.
     pub fn finish_later(
         &self,
         trace: EnvelopeTrace,
@@ -160,22 +162,20 @@ impl Telemetry {
     fn export(&self, spans: Vec<Span>) {
         let count = spans.len();
         if self.0.queue.try_send(spans).is_err() {
-            self.0
-                .lost
-                .add(count, "there are more than the collector accepts");
+            self.0.lost.add(count, "the export queue is full");
         }
     }
 }
 
-/// The share of all numbers that is `ratio`.
+/// Scales `ratio` to the range of `u64`.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
     clippy::cast_precision_loss,
-    reason = "a ratio between 0 and 1 of a range; what is lost is far below a sample's chance"
+    reason = "the ratio is between 0 and 1, and the precision loss is negligible for sampling"
 )]
 fn threshold(ratio: f64) -> u64 {
-    // The cast saturates: 1 is all of them.
+    // The cast saturates, so a ratio of 1 samples everything.
     (ratio.clamp(0.0, 1.0) * u64::MAX as f64) as u64
 }
 

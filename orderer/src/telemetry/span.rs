@@ -14,7 +14,7 @@ pub(super) struct Period {
 }
 
 impl Period {
-    /// From then to now.
+    /// Returns the period from `begin` until now.
     pub(super) fn since(begin: SystemTime) -> Self {
         let end = SystemTime::now();
         Self { begin, end }
@@ -40,7 +40,7 @@ pub enum Attribute {
     Number(u64),
 }
 
-/// A trace, and its root.
+/// The ids of a trace and its root span.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ids {
     trace: [u8; 16],
@@ -83,7 +83,7 @@ fn of_channel(channel: &str) -> Vec<(&'static str, Attribute)> {
     vec![("ordain.channel", Attribute::Text(channel.to_owned()))]
 }
 
-/// A request to the collector, of the process that `service` names.
+/// Builds an export request for the process described by `service`.
 pub fn request(service: &[(&'static str, String)], spans: &[Span]) -> Value {
     let resource: Vec<_> = service
         .iter()

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::*;
 
-/// A telemetry whose spans stay in its queue.
+/// Returns a `Telemetry` whose spans stay in its queue.
 pub(crate) fn queued(ratio: f64) -> (Telemetry, mpsc::Receiver<Vec<Span>>) {
     let (queue, queued) = mpsc::channel(QUEUE_MAX);
     let shared = Shared {
@@ -20,8 +20,8 @@ fn channel() -> ChannelId {
     ChannelId::parse("ch").unwrap()
 }
 
-/// All spans, as a collector would read them, by their names.
-fn told(queued: &mut mpsc::Receiver<Vec<Span>>) -> BTreeMap<String, Value> {
+/// Returns all queued spans by name, as a collector would receive them.
+fn exported(queued: &mut mpsc::Receiver<Vec<Span>>) -> BTreeMap<String, Value> {
     let mut spans = Vec::new();
     while let Ok(more) = queued.try_recv() {
         spans.extend(more);
@@ -42,7 +42,7 @@ fn trace(telemetry: &Telemetry) -> EnvelopeTrace {
 }
 
 #[test]
-fn a_ratio_chooses_that_share() {
+fn ratio_determines_the_sampled_share() {
     let count = |ratio| {
         let (telemetry, _queued) = queued(ratio);
         (0..10_000).filter(|_| telemetry.sample(None).is_some()).count()
@@ -64,7 +64,7 @@ fn an_envelope_is_followed_from_its_receipt_to_its_delivery() {
     telemetry.delivered("ch", number, SystemTime::now());
     telemetry.delivered("ch", number, SystemTime::now());
     assert!(!telemetry.awaits_delivery("ch", number));
-    let spans = told(&mut queue);
+    let spans = exported(&mut queue);
     let names: Vec<_> = spans.keys().map(String::as_str).collect();
     assert_eq!(
         names,
@@ -88,28 +88,28 @@ fn an_envelope_is_followed_from_its_receipt_to_its_delivery() {
 }
 
 #[test]
-fn a_block_that_was_delivered_before_its_envelope_arrived_is_told_as_well() {
+fn block_delivered_before_trace_ends_gets_deliver_span() {
     let (telemetry, mut queue) = queued(1.0);
     let (channel, number) = (channel(), BlockNumber(7));
     let trace = trace(&telemetry);
     telemetry.written(&channel, number, SystemTime::now());
     telemetry.delivered("ch", number, SystemTime::now());
     telemetry.finish(&trace, &channel, Ok(number));
-    assert!(told(&mut queue).contains_key("deliver"));
+    assert!(exported(&mut queue).contains_key("deliver"));
 }
 
 #[test]
-fn what_went_wrong_is_told() {
+fn failures_are_reported_in_the_span_status() {
     let (telemetry, mut queue) = queued(1.0);
     telemetry.refused(&telemetry.sample(None).unwrap(), "ch", "message was empty");
-    let spans = told(&mut queue);
+    let spans = exported(&mut queue);
     assert_eq!(spans["broadcast"]["status"]["code"], 2);
     assert_eq!(spans["broadcast"]["status"]["message"], "message was empty");
     assert!(!spans.contains_key("order"));
 }
 
 #[test]
-fn a_full_queue_loses_spans_and_keeps_nobody_waiting() {
+fn full_queue_drops_spans_without_blocking() {
     let (telemetry, queue) = queued(1.0);
     for number in 0..2 * QUEUE_MAX as u64 {
         telemetry.finish(&trace(&telemetry), &channel(), Ok(BlockNumber(number)));
@@ -140,7 +140,7 @@ fn sampled_parent_is_joined_whatever_the_ratio() {
         .sample(parent(&format!("00-{TRACE}-{SPAN}-01")))
         .unwrap();
     telemetry.refused(&trace, "ch", "message was empty");
-    let spans = told(&mut queue);
+    let spans = exported(&mut queue);
     assert!(spans.values().all(|span| span["traceId"] == TRACE));
     assert_eq!(spans["broadcast"]["parentSpanId"], SPAN);
     assert_eq!(spans["validate"]["parentSpanId"], spans["broadcast"]["spanId"]);

@@ -1,4 +1,4 @@
-//! Planted bugs, which show that the simulation detects what it is meant to detect.
+//! Planted bugs, which verify that the simulation detects violations.
 
 /// A bug in the code around a core. Bugs inside a core are patches in `tests/faults`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

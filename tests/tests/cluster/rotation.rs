@@ -261,7 +261,7 @@ pub(crate) async fn bft_rotation_restarts_only_for_enrolment_keys() {
     }
     cluster.members[3]
         .node
-        .wait_for("BFT channels know this node by the old one", TIMEOUT);
+        .wait_for("BFT channels identify this node by the old key", TIMEOUT);
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     let mut rotate = signed(&cluster, &["config", "rotate", "--yes"]);
     let mut rotate = rotate

@@ -361,7 +361,7 @@ fn fabric_data_folders_are_rejected_and_left_unchanged() {
     assert_eq!(network.node.start_in_vain(TIMEOUT).code(), Some(2));
     let said = network.node.stderr();
     assert!(
-        said.contains("0000000000000000-0000000000000000.wal is part of a raft log of the reference"),
+        said.contains("0000000000000000-0000000000000000.wal is part of a Fabric Raft log"),
         "{said}"
     );
     assert_eq!(picture(&data), before);

@@ -241,7 +241,7 @@ fn absent_tls_files_are_not_mentioned() {
     node.set_variable("ORDERER_OPERATIONS_TLS_ENABLED", "false");
     node.start();
     node.reload();
-    let last = "TLS files of block requests to other orderers are read again";
+    let last = "TLS files of block requests to other orderers were reloaded";
     node.wait_for(last, TIMEOUT);
     let log = node.log();
     assert!(!log.contains("TLS files of the operations listener"), "{log}");
@@ -254,7 +254,7 @@ fn sighup_reloads_tls_files() {
     network.node.reload();
     network
         .node
-        .wait_for("TLS files of the operations listener are read again", TIMEOUT);
+        .wait_for("TLS files of the operations listener were reloaded", TIMEOUT);
 }
 
 /// Starts a node with one healthy channel and one whose last block was truncated while the node was down.

@@ -441,7 +441,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     replace(&world, &other);
     let told = |text: &str| node.stderr().contains(text);
     until("the operations listener has the new files", TIMEOUT, || {
-        told("TLS files of the operations listener are read again")
+        told("TLS files of the operations listener were reloaded")
     })
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
@@ -491,7 +491,7 @@ async fn most_verbose_log_contains_no_secrets() {
     node.start();
     assert_serves(&world, &listeners).await;
     node.reload();
-    node.wait_for("TLS files of the operations listener are read again", TIMEOUT);
+    node.wait_for("TLS files of the operations listener were reloaded", TIMEOUT);
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
     let printed = node.stderr();
@@ -550,9 +550,6 @@ async fn world_readable_private_key_is_reported_at_startup() {
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("changed");
     let mut node = world.node(&listeners);
     node.start();
-    let text = format!(
-        "the private key {} can be read by others than its owner",
-        key.display()
-    );
+    let text = format!("the private key {} is readable by other users", key.display());
     assert_eq!(node.stderr().matches(&text).count(), 1);
 }

@@ -133,7 +133,7 @@ async fn wrong_settings_are_reported_and_new_prefix_stops_pruning() {
         (
             "ORDERER_FILELEDGER_ARCHIVE",
             "s3://mistyped/nodes/o1",
-            "check the bucket's name",
+            "check the bucket name",
         ),
         (
             "ORDERER_FILELEDGER_ARCHIVE",

@@ -9,7 +9,7 @@ use ::settings::{Assembly, CertificatePair, ServerTls};
 use crate::config::FileLedger;
 use crate::config::cluster::{Backoff, ClusterListener, ClusterSettings, Consensus, Replication};
 
-/// Keys of the listener for orderers: all or none.
+/// Keys of the cluster listener. Either all or none must be set.
 const LISTENER_KEYS: [&str; 4] = [
     "General.Cluster.ListenAddress",
     "General.Cluster.ListenPort",
@@ -17,20 +17,20 @@ const LISTENER_KEYS: [&str; 4] = [
     "General.Cluster.ServerPrivateKey",
 ];
 
-/// Keys of the certificate for outgoing calls: both or none.
+/// Keys of the certificate for outgoing calls. Either both or neither must be set.
 const CLIENT_KEYS: [&str; 2] = [
     "General.Cluster.ClientCertificate",
     "General.Cluster.ClientPrivateKey",
 ];
 
-/// Defaults of gRPC, used for the other two keys if one of the three is set.
+/// gRPC's defaults, used for the other two keys if only one of the three is set.
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_secs(1),
     multiplier: 1.6,
     max: Duration::from_mins(2),
 };
 
-/// `general` is TLS of the general listener.
+/// Builds the cluster settings. `general` is the TLS config of the general listener.
 pub(super) fn cluster(assembly: &mut Assembly<'_>, general: Option<&ServerTls>) -> ClusterSettings {
     let listener = cluster_listener(assembly);
     let client = cluster_client(assembly, listener.is_some(), general);
@@ -91,8 +91,8 @@ fn cluster_listener(assembly: &mut Assembly<'_>) -> Option<ClusterListener> {
     })
 }
 
-/// Without these keys beside a listener of its own, the reference would call in plain text, and no orderer could
-/// identify the caller.
+/// These keys are required with a separate cluster listener. Without them Fabric would connect in plaintext, and no
+/// orderer could identify the caller.
 fn cluster_client(
     assembly: &mut Assembly<'_>,
     own_listener: bool,
@@ -131,7 +131,7 @@ fn backoff(assembly: &mut Assembly<'_>) -> Backoff {
     let max = assembly.values.duration("General.Backoff.MaxDelay");
     if multiplier != 0.0 && multiplier < 1.0 {
         let what = format!(
-            "General.Backoff.Multiplier is {multiplier}, but must be at least 1: pauses cannot get shorter"
+            "General.Backoff.Multiplier is {multiplier}, but must be at least 1: retry delays must not decrease"
         );
         assembly.problem("General.Backoff.Multiplier", what);
     }
@@ -142,8 +142,8 @@ fn backoff(assembly: &mut Assembly<'_>) -> Backoff {
     }
 }
 
-/// The defaults are below the data folder. Relative to the working directory, as in the reference, they would be lost
-/// with the next start from elsewhere.
+/// The defaults are inside the data folder. If they were relative to the working directory, as in Fabric, a restart
+/// from another directory would lose them.
 pub(super) fn consensus(assembly: &mut Assembly<'_>, ledger: &FileLedger) -> Consensus {
     let values = assembly.values;
     let folder = |key: &str, default: &str| match values.text(key) {
@@ -155,10 +155,10 @@ pub(super) fn consensus(assembly: &mut Assembly<'_>, ledger: &FileLedger) -> Con
         folder("Consensus.SnapDir", "snapshot"),
     );
     if wal_dir == snap_dir {
-        // The reference allows one folder for both, and common deployments use that.
+        // Fabric allows one folder for both, and common deployments use that.
         assembly.warn(format!(
-            "Consensus.WALDir and Consensus.SnapDir are both {}: the raft log is kept in wal below it, checkpoints in \
-             snapshot",
+            "Consensus.WALDir and Consensus.SnapDir are both {}: the raft log is stored in its subfolder \
+             wal, checkpoints in its subfolder snapshot",
             wal_dir.display()
         ));
         wal_dir.push("wal");
@@ -173,7 +173,7 @@ pub(super) fn consensus(assembly: &mut Assembly<'_>, ledger: &FileLedger) -> Con
     }
 }
 
-/// 0 stands for an absent key.
+/// 0 means that the key is not set.
 fn multiplier_or_default(multiplier: f64) -> f64 {
     if multiplier == 0.0 {
         BACKOFF.multiplier

@@ -1,4 +1,4 @@
-//! Values that follow from other keys, for keys that are not set and have no default.
+//! Values derived from other keys, for unset keys that have no default.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use ::settings::values::shown_bytes;
 
 use crate::config::{Config, Effective, Origin, go_duration};
 
-/// A key, its value, and where that follows from.
+/// A key, its derived value, and the origin of that value.
 type DerivedSetting = (&'static str, String, Origin);
 
 /// Adds derived values to `settings`.
@@ -67,7 +67,7 @@ fn client_pair(config: &Config) -> Vec<DerivedSetting> {
     .into()
 }
 
-/// In the table these are 0, as in the reference, which stands for the defaults.
+/// These keys are 0 in the table, as in Fabric; 0 selects the defaults.
 fn backoff(config: &Config) -> [DerivedSetting; 3] {
     let backoff = &config.general.cluster.backoff;
     [

@@ -20,7 +20,7 @@ use protection::{disk_guard, throttling};
 /// Bounds of `FileLedger.SegmentSize`. A segment is in memory while it is archived.
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 30;
 
-/// Builds the configuration, or reports all faults.
+/// Builds the configuration, or reports all problems.
 pub(super) fn config(file: &Path, values: &Values) -> Result<Config, Vec<Problem>> {
     let mut assembly = Assembly::new(values);
     let ledger = ledger(&mut assembly, file);
@@ -85,7 +85,7 @@ fn general(assembly: &mut Assembly<'_>) -> General {
     }
 }
 
-/// None without an endpoint.
+/// Returns `None` if no endpoint is set.
 fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     let text = assembly.values.text("General.Tracing.Endpoint");
     let sample_ratio = assembly.values.decimal("General.Tracing.SampleRatio");
@@ -101,8 +101,8 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
         .nth(2)
         .is_some_and(|authority| authority.contains('@'))
     {
-        let what = "General.Tracing.Endpoint contains a login, which the node does not send; remove it, and use a \
-                    local collector that authenticates to the remote one";
+        let what = "General.Tracing.Endpoint contains a login, which the node does not send; remove it, and use a local \
+             collector that authenticates to the remote one";
         assembly.problem("General.Tracing.Endpoint", what.to_owned());
         return None;
     }
@@ -114,8 +114,8 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     let endpoint = parsed.filter(|uri| uri.scheme_str() == Some("http") && uri.host().is_some());
     let Some(endpoint) = endpoint else {
         let what = format!(
-            "General.Tracing.Endpoint is '{text}'; http://HOST:PORT or http://HOST:PORT/PATH of a collector is \
-             expected (without TLS: a collector on the same machine passes it on)"
+            "General.Tracing.Endpoint is '{text}'; http://HOST:PORT or http://HOST:PORT/PATH of a collector \
+             is expected (TLS is not supported: use a local collector to forward the traces)"
         );
         assembly.problem("General.Tracing.Endpoint", what);
         return None;
@@ -136,12 +136,12 @@ fn check_bootstrap(assembly: &mut Assembly<'_>) {
         );
         assembly.problem("General.BootstrapMethod", what);
     }
-    // Its name until 2.0. Compose files still set it, and expect a channel.
+    // The name of this key before 2.0. Some Compose files still set it and expect a channel.
     let former = assembly.values.text("General.GenesisMethod");
     if !["", "none"].contains(&former) {
         assembly.warn(format!(
-            "General.GenesisMethod is '{former}', but has no effect: a node starts without channels; let it join with \
-             `ordain channel join --block FILE`"
+            "General.GenesisMethod is '{former}', but has no effect: a node starts without channels; join \
+             one with `ordain channel join --block FILE`"
         ));
     }
 }
@@ -168,7 +168,8 @@ fn bccsp(assembly: &mut Assembly<'_>) -> Bccsp {
     }
 }
 
-/// Without a location, blocks are stored beside the file, as in the reference. Few want that, so it is logged.
+/// Without a location, blocks are stored next to the config file, as in Fabric. This is rarely intended, so a warning
+/// is logged.
 fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     let written = assembly.values.text("FileLedger.Location");
     let location = match written {
@@ -195,8 +196,8 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     });
     if retain.is_some() && archive.is_none() {
         assembly.warn(
-            "FileLedger.Retain is set without FileLedger.Archive: blocks are pruned only while another orderer has them, \
-             and new peers, orderers, agents and backups will need that one",
+            "FileLedger.Retain is set without FileLedger.Archive: blocks are pruned only while another \
+             orderer has them, and new peers, orderers, agents and backups will depend on that orderer",
         );
     }
     FileLedger {
@@ -208,7 +209,7 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     }
 }
 
-/// None for an empty text.
+/// Returns `None` if the value is empty.
 fn parsed<T>(
     assembly: &mut Assembly<'_>,
     key: &str,

@@ -5,11 +5,11 @@ use ::settings::{Assembly, ServerTls};
 
 use crate::config::{DiskGuard, Throttling};
 
-/// Default of `DiskGuard.ResumeFree`, in halves of `MinFree`. Without a distance between the two, intake would stop and
+/// Default of `DiskGuard.ResumeFree`, in halves of `MinFree`. Without a gap between the two, intake would stop and
 /// resume with each block.
 const RESUME_HALVES: u64 = 3;
 
-/// `general` is TLS of the general listener.
+/// Builds the throttling settings. `general` is the TLS config of the general listener.
 pub(super) fn throttling(assembly: &mut Assembly<'_>, general: Option<&ServerTls>) -> Option<Throttling> {
     let throttling = Throttling {
         rate: assembly.values.number("General.Throttling.Rate"),

@@ -1,4 +1,4 @@
-//! This node among other orderers.
+//! Tests of the cluster settings.
 
 use super::*;
 
@@ -40,33 +40,33 @@ fn orderers_share_the_general_listener_and_its_pair_by_default() {
 }
 
 #[test]
-fn a_node_without_tls_says_what_it_lacks_for_a_cluster() {
+fn node_without_tls_reports_missing_cluster_settings() {
     let general = good("").general;
     assert_eq!(general.cluster_server_certificate(), None);
-    let lack = general.lack_for_cluster().expect("a lack");
+    let lack = general.lack_for_cluster().expect("a missing setting");
     assert!(lack.starts_with("General.TLS.Enabled is false"), "{lack}");
 }
 
 #[test]
-fn the_keys_of_a_cluster_listener_come_together() {
-    let told = refusal("General:\n  Cluster: {ListenPort: 7051, ListenAddress: 127.0.0.1}\n");
+fn cluster_listener_keys_must_be_set_together() {
+    let message = refusal("General:\n  Cluster: {ListenPort: 7051, ListenAddress: 127.0.0.1}\n");
     for part in [
         "not set: General.Cluster.ServerCertificate, General.Cluster.ServerPrivateKey",
         "General.Cluster.ClientCertificate and General.Cluster.ClientPrivateKey must be set as well",
     ] {
-        assert!(told.contains(part), "{part}\nin\n{told}");
+        assert!(message.contains(part), "{part}\nin\n{message}");
     }
-    let told = refusal("General:\n  Cluster: {ClientCertificate: c}\n");
+    let message = refusal("General:\n  Cluster: {ClientCertificate: c}\n");
     assert!(
-        told.contains(
+        message.contains(
             "General.Cluster.ClientCertificate is set, but General.Cluster.ClientPrivateKey is not"
         ),
-        "{told}"
+        "{message}"
     );
 }
 
 #[test]
-fn the_clock_of_outgoing_connections_is_that_of_the_listener_in_use() {
+fn outgoing_time_shift_follows_the_listener_in_use() {
     let shifts = "General:
   TLS: {Enabled: true, PrivateKey: k, Certificate: c, TLSHandshakeTimeShift: 1h}
   Cluster: {TLSHandshakeTimeShift: 2h";
@@ -84,7 +84,7 @@ fn the_clock_of_outgoing_connections_is_that_of_the_listener_in_use() {
 }
 
 #[test]
-fn the_log_and_its_checkpoints_stand_beside_the_blocks_by_default() {
+fn log_and_checkpoints_default_to_the_ledger_folder() {
     let consensus = good("FileLedger: {Location: /data}").consensus;
     assert_eq!(consensus.wal_dir, PathBuf::from("/data/etcdraft/wal"));
     assert_eq!(consensus.snap_dir, PathBuf::from("/data/etcdraft/snapshot"));
@@ -93,7 +93,7 @@ fn the_log_and_its_checkpoints_stand_beside_the_blocks_by_default() {
 }
 
 #[test]
-fn a_wait_for_a_leader_may_be_none_at_all() {
+fn leader_wait_can_be_zero() {
     assert_eq!(good("").general.leader_wait, None);
     let none = good("General: {Broadcast: {LeaderWait: 0s}}");
     assert_eq!(none.general.leader_wait, Some(Duration::ZERO));

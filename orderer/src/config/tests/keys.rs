@@ -1,12 +1,12 @@
-//! Every key of the table: its default, and that file and environment reach it.
+//! Tests each key's default, and that both the file and the environment can set the key.
 
 use ::settings::table::{Effect, Key, Kind};
 
 use super::super::keys::{KEYS, TABLE};
 use super::*;
 
-/// Each key with what is in force where nothing is set: `docs/spec/behaviour.md` §10.2, "def", and where `Config` says
-/// that we differ, ours.
+/// The default of each key: column "def" of `docs/spec/behaviour.md` §10.2, except for the differences documented in
+/// `Config`.
 const DEFAULTS: &[(&str, &str)] = &[
     ("General.ListenAddress", "\"127.0.0.1\""),
     ("General.ListenPort", "7050"),
@@ -92,11 +92,11 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("Consensus.TickIntervalOverride", "\"\""),
 ];
 
-/// Sections whose keys are proved where they are used: the operations listener, metrics, traces.
+/// Sections whose keys are tested where they are used: the operations listener, metrics and traces.
 const ELSEWHERE: [&str; 3] = ["Operations.", "Metrics.", "Debug."];
 
 #[test]
-fn every_key_has_the_default_of_the_reference() {
+fn every_key_has_fabrics_default() {
     let effective = good("").effective;
     for (key, value) in DEFAULTS {
         let found = effective.iter().find(|setting| setting.key == *key);
@@ -115,7 +115,7 @@ fn every_key_has_the_default_of_the_reference() {
     );
 }
 
-/// A value that is nobody's default, with how it is shown.
+/// Returns a non-default value and its displayed form.
 fn sample(key: &Key) -> (String, String) {
     match key.kind {
         Kind::Text if key.path.ends_with("Retain") => ("30d".into(), "\"30d\"".into()),
@@ -132,7 +132,7 @@ fn sample(key: &Key) -> (String, String) {
             (choices[0].to_lowercase(), format!("{:?}", choices[0]))
         }
         Kind::Choice(choices) => (choices[1].to_uppercase(), format!("{:?}", choices[1])),
-        // With TLS enabled other keys are wanted; that is proved elsewhere.
+        // Enabling TLS requires other keys; that is tested elsewhere.
         Kind::Flag if key.path.ends_with("TLS.Enabled") => ("false".into(), "false".into()),
         Kind::Flag => ("true".into(), "true".into()),
         Kind::Port => ("4321".into(), "4321".into()),
@@ -151,7 +151,7 @@ fn sample(key: &Key) -> (String, String) {
     }
 }
 
-/// Keys that are only taken together with others.
+/// Keys that are only accepted together with others.
 const TOGETHER: [&str; 7] = [
     "General.Cluster.ListenPort",
     "General.Cluster.ListenAddress",
@@ -162,7 +162,7 @@ const TOGETHER: [&str; 7] = [
     "General.DiskGuard.MinFree",
 ];
 
-/// What must stand beside `key`, at the same place.
+/// Returns the settings that must accompany `key` in the same source.
 fn companions(key: &Key) -> Vec<(&'static str, String)> {
     let group: &[&str] = match key.path {
         "General.DiskGuard.MinFree" => return vec![("General.DiskGuard.ResumeFree", "8 GB".to_owned())],
@@ -175,7 +175,7 @@ fn companions(key: &Key) -> Vec<(&'static str, String)> {
     others.map(|other| (other.path, sample(other).0)).collect()
 }
 
-/// A file that sets these, each in a section of its own nesting.
+/// Builds a config file with these settings in nested sections.
 fn file_with(settings: &[(&str, String)]) -> String {
     let mut tree = serde_json::Map::new();
     for (path, value) in settings {
@@ -213,7 +213,7 @@ fn every_key_can_be_set_in_the_file() {
 }
 
 #[test]
-fn every_key_can_be_set_by_its_variable_whether_or_not_its_section_is_in_the_file() {
+fn variable_sets_key_with_or_without_its_section() {
     for key in KEYS {
         let (value, shown) = sample(key);
         let mut all = companions(key);
@@ -249,7 +249,7 @@ fn every_key_can_be_set_by_its_variable_whether_or_not_its_section_is_in_the_fil
 }
 
 #[test]
-fn every_key_may_be_empty_or_null_and_is_then_as_absent() {
+fn empty_or_null_key_is_treated_as_absent() {
     let absent = good("").effective;
     for key in KEYS {
         for nothing in ["\"\"", "null", "~", "{}"] {

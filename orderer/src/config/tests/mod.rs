@@ -1,4 +1,4 @@
-//! Whole files in, configuration or messages out.
+//! Parses whole files and checks the resulting configuration or messages.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -58,7 +58,7 @@ fn an_empty_file_gives_the_defaults() {
     }
 }
 
-/// A file as the reference's network generator writes it (`docs/spec/dropin.md` §1.1).
+/// A file as written by Fabric's network generator (`docs/spec/dropin.md` §1.1).
 const GENERATED: &str = r#"
 General:
   ListenAddress: 127.0.0.1
@@ -147,7 +147,7 @@ ChannelParticipation:
 "#;
 
 #[test]
-fn a_generated_file_is_taken_as_it_is() {
+fn generated_file_is_accepted_unchanged() {
     let config = good(GENERATED);
     let tls = config.general.tls.expect("TLS is enabled");
     assert_eq!(config.general.listen.to_string(), "127.0.0.1:20010");
@@ -167,20 +167,20 @@ fn a_generated_file_is_taken_as_it_is() {
 }
 
 #[test]
-fn operations_listen_on_loopback_on_any_port_unless_told_otherwise() {
+fn operations_default_to_loopback_on_any_port() {
     let config = good("FileLedger: {Location: /data}\n");
     assert_eq!(config.operations.listen.to_string(), "127.0.0.1:0");
 }
 
 #[test]
-fn a_generated_file_is_taken_without_a_warning_about_its_keys() {
+fn generated_file_causes_no_key_warnings() {
     let config = good(GENERATED);
     let about_keys = |warning: &&String| warning.contains("no effect here") || warning.contains("unknown");
     assert_eq!(config.warnings.iter().find(about_keys), None);
 }
 
 #[test]
-fn keys_and_sections_are_found_in_any_case() {
+fn keys_and_sections_are_case_insensitive() {
     let config =
         good("GENERAL:\n  listenport: 1234\n  tls: {enabled: 'false'}\nfileledger: {LOCATION: /data}\n");
     assert_eq!(config.general.listen.port, 1234);
@@ -209,7 +209,7 @@ fn numbers_durations_and_lists_may_be_text() {
 }
 
 #[test]
-fn a_zero_means_the_default_where_the_reference_says_so() {
+fn zero_selects_the_default_as_in_fabric() {
     let config = good("General: {ListenPort: 0, ConnectionTimeout: 0s, Keepalive: {ServerTimeout: 0}}");
     assert_eq!(config.general.listen.port, 7050);
     assert_eq!(config.general.connection_timeout, Duration::from_secs(5));
@@ -260,7 +260,7 @@ fn a_variable_overrides_the_file() {
 }
 
 #[test]
-fn of_a_variable_that_is_set_twice_the_last_one_counts() {
+fn last_value_of_a_duplicate_variable_wins() {
     let twice = [
         ("ORDERER_GENERAL_LISTENPORT", "8000"),
         ("ORDERER_GENERAL_LISTENPORT", "9000"),
@@ -330,7 +330,7 @@ fn the_effective_configuration_is_listed_without_secrets() {
 }
 
 #[test]
-fn what_protects_the_node_has_defaults_and_can_be_set() {
+fn protection_limits_have_defaults_and_are_configurable() {
     let general = good("").general;
     assert_eq!(general.throttling, None);
     assert_eq!(general.limits.connections, 10_000);
@@ -366,7 +366,7 @@ fn what_protects_the_node_has_defaults_and_can_be_set() {
 }
 
 #[test]
-fn the_file_is_searched_where_the_variable_says_first() {
+fn fabric_cfg_path_is_searched_first() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().display().to_string();
     let variables = environment(&[("FABRIC_CFG_PATH", &path)]);
@@ -405,7 +405,7 @@ fn a_folder_in_place_of_the_file_is_an_error() {
 }
 
 #[test]
-fn a_file_of_another_folder_than_the_variable_names_is_warned_of() {
+fn file_outside_fabric_cfg_path_causes_warning() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("orderer.yaml");
     std::fs::write(&file, "").expect("written");
@@ -428,7 +428,7 @@ fn a_file_of_another_folder_than_the_variable_names_is_warned_of() {
 }
 
 #[test]
-fn a_collector_of_spans_is_off_by_default_and_its_address_is_checked() {
+fn tracing_is_off_by_default_and_endpoint_is_validated() {
     let tracing = |text: &str| {
         let parsed = Config::parse(&PathBuf::from("/etc/orderer.yaml"), text, &Environment::new());
         parsed.map(|config| config.general.tracing)
@@ -444,7 +444,7 @@ fn a_collector_of_spans_is_off_by_default_and_its_address_is_checked() {
         assert_eq!(set.endpoint.to_string(), expected);
         assert!((set.sample_ratio - 0.01).abs() < f64::EPSILON);
     }
-    for (settings, told) in [
+    for (settings, message) in [
         (
             "Endpoint: 'https://h:1'",
             "General.Tracing.Endpoint is 'https://h:1'",
@@ -453,7 +453,7 @@ fn a_collector_of_spans_is_off_by_default_and_its_address_is_checked() {
         ("SampleRatio: 2", "General.Tracing.SampleRatio is 2"),
     ] {
         let error = tracing(&format!("General: {{Tracing: {{{settings}}}}}")).unwrap_err();
-        assert!(error.to_string().contains(told), "{error}");
+        assert!(error.to_string().contains(message), "{error}");
     }
 }
 

@@ -1,9 +1,9 @@
-//! What is refused, and what is warned of, in words that name the place and what to do.
+//! Errors and warnings must give the location and the fix.
 
 use super::*;
 
 #[test]
-fn operations_in_plain_text_beyond_this_machine_are_warned_of() {
+fn plaintext_operations_beyond_loopback_cause_warning() {
     let config = good("FileLedger: {Location: /data}\nOperations: {ListenAddress: '0.0.0.0:8443'}\n");
     let warned = config
         .warnings
@@ -13,38 +13,41 @@ fn operations_in_plain_text_beyond_this_machine_are_warned_of() {
 }
 
 #[test]
-fn a_key_of_a_feature_that_is_not_there_is_named_with_the_reason_once_it_asks_for_it() {
+fn enabling_unsupported_feature_reports_key_and_reason() {
     let text = "General:\n  Profile: {Enabled: true}\n  Cluster: {ReplicationMaxRetries: 3, ReplicationPolicy: simple}\n";
     for (key, reason) in [
         (
             "General.Profile.Enabled",
-            "the profiles are those of a Go program",
+            "Go profiling does not apply to this binary",
         ),
         (
             "General.Cluster.ReplicationMaxRetries",
-            "blocks that are missing are asked for until they are there",
+            "missing blocks are requested until they arrive",
         ),
         (
             "General.Cluster.ReplicationPolicy",
-            "blocks are fetched from several orderers and each is verified",
+            "blocks are always fetched from several orderers and verified",
         ),
     ] {
         let begin = format!("{key} is set, but has no effect here: {reason}");
-        let told = good(text).warnings;
+        let message = good(text).warnings;
         assert_eq!(
-            told.iter().filter(|one| one.starts_with(&begin)).count(),
+            message.iter().filter(|one| one.starts_with(&begin)).count(),
             1,
-            "{told:?}"
+            "{message:?}"
         );
     }
     let as_by_default = "General:\n  Profile: {Enabled: false, Address: 127.0.0.1:6060}\n  Cluster: \
                          {ReplicationMaxRetries: 12, ReplicationPolicy: consensus}\n";
-    let told = good(as_by_default).warnings;
-    assert!(!told.iter().any(|one| one.contains("no effect")), "{told:?}");
+    let message = good(as_by_default).warnings;
+    assert!(
+        !message.iter().any(|one| one.contains("no effect")),
+        "{message:?}"
+    );
 }
 
 #[test]
-fn an_unknown_key_is_named_with_its_line_and_the_key_that_was_meant() {
+fn unknown_key_is_reported_with_line_and_suggestion() {
     assert_eq!(
         refusal("General:\n  ListenAdress: 0.0.0.0\n"),
         "/etc/node/orderer.yaml:2: unknown key General.ListenAdress; did you mean General.ListenAddress?"
@@ -85,7 +88,7 @@ fn unknown_consensus_keys_are_accepted_with_a_warning() {
 }
 
 #[test]
-fn everything_that_is_wrong_is_told_at_once() {
+fn all_problems_are_reported_together() {
     let error = parse_with(
         "General:\n  ListenPort: seven\n  TLS:\n    Enabled: maybe\n  Keepalive: 5\nAdmin:\n  ListenAddress: nowhere\n",
         &[("ORDERER_GENERAL_CONNECTIONTIMEOUT", "5")],
@@ -112,7 +115,7 @@ fn a_key_twice_in_different_case_is_refused() {
 }
 
 #[test]
-fn broken_yaml_is_named_with_its_line() {
+fn invalid_yaml_is_reported_with_its_line() {
     for (text, line) in [
         ("General:\n  ListenPort: [1\n", 3),
         ("General:\n  A: 1\n  A: 2\n", 3),
@@ -152,7 +155,7 @@ fn relations_between_keys_are_checked() {
         ("Admin: {ListenAddress: localhost}", "HOST:PORT is expected"),
         (
             "General: {Backoff: {Multiplier: 0.5}}",
-            "pauses cannot get shorter",
+            "retry delays must not decrease",
         ),
         (
             "General: {DiskGuard: {MinFree: 2 GB, ResumeFree: 1 GB}}",
@@ -163,8 +166,8 @@ fn relations_between_keys_are_checked() {
             "StreamsPerConnection is above 4294967295",
         ),
     ] {
-        let told = refusal(text);
-        assert!(told.contains(part), "{part}\nin\n{told}");
+        let message = refusal(text);
+        assert!(message.contains(part), "{part}\nin\n{message}");
     }
 }
 
@@ -185,7 +188,7 @@ fn plain_listening_is_allowed_with_a_warning() {
 }
 
 #[test]
-fn a_plain_admin_listener_that_others_reach_is_warned_of() {
+fn plaintext_admin_beyond_loopback_causes_warning() {
     let warned = |address: &str| {
         let config = good(&format!("Admin: {{ListenAddress: '{address}'}}"));
         config
@@ -206,7 +209,7 @@ fn a_plain_admin_listener_that_others_reach_is_warned_of() {
 }
 
 #[test]
-fn variables_that_set_no_key_are_named() {
+fn unknown_variables_are_reported() {
     let variables = [
         ("ORDERER_GENERAL_LISTENPRT", "1"),
         ("ORDERER_GENERAL_LOCALMSPID_FILE", ""),
@@ -215,17 +218,17 @@ fn variables_that_set_no_key_are_named() {
         ("PATH", "/bin"),
     ];
     let config = parse_with("", &variables).expect("a good file");
-    let told = "these environment variables do not match any key: ORDERER_GENERAL_GENESISPROFILE, ORDERER_GENERAL_LISTENPRT \
+    let message = "these environment variables do not match any key: ORDERER_GENERAL_GENESISPROFILE, ORDERER_GENERAL_LISTENPRT \
                 (did you mean ORDERER_GENERAL_LISTENPORT?)";
     assert!(
-        config.warnings.iter().any(|warning| warning == told),
+        config.warnings.iter().any(|warning| warning == message),
         "{:?}",
         config.warnings
     );
 }
 
 #[test]
-fn a_file_that_nests_without_end_is_refused() {
+fn excessively_nested_file_is_rejected() {
     for text in [
         "[".repeat(100_000),
         "a:\n ".repeat(50),
@@ -236,7 +239,7 @@ fn a_file_that_nests_without_end_is_refused() {
 }
 
 #[test]
-fn a_rate_that_clients_can_escape_is_warned_of() {
+fn throttling_without_client_auth_causes_warning() {
     let warned = |text: &str| {
         good(text)
             .warnings
@@ -251,10 +254,10 @@ fn a_rate_that_clients_can_escape_is_warned_of() {
 }
 
 #[test]
-fn settings_that_make_a_node_with_a_channel_elsewhere_are_warned_of() {
+fn legacy_genesis_settings_cause_warning() {
     let config = good("General: {GenesisMethod: file, GenesisFile: genesis.block}");
-    let told = config.warnings.join("\n");
-    assert!(told.contains("ordain channel join"), "{told}");
+    let message = config.warnings.join("\n");
+    assert!(message.contains("ordain channel join"), "{message}");
     assert!(
         good("General: {GenesisFile: genesis.block}")
             .warnings
@@ -264,7 +267,7 @@ fn settings_that_make_a_node_with_a_channel_elsewhere_are_warned_of() {
 }
 
 #[test]
-fn raft_log_and_checkpoints_that_share_a_folder_get_one_each_below_it() {
+fn shared_log_and_checkpoint_folder_gets_subfolders() {
     let config = good("Consensus: {WALDir: /raft, SnapDir: /raft}");
     assert_eq!(config.consensus.wal_dir, Path::new("/raft/wal"));
     assert_eq!(config.consensus.snap_dir, Path::new("/raft/snapshot"));

@@ -1,13 +1,13 @@
 //! The metric families.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`mod@reference`] | those of the reference, for existing dashboards and alerts |
-//! | [`smartbft`] | of these, the ones about members of BFT channels |
-//! | [`ordain`] | those that begin with `ordain_` |
-//! | [`protection`] | of these, the ones about limits |
+//! | [`mod@reference`] | Fabric's families, for existing dashboards and alerts |
+//! | [`smartbft`] | Fabric's families for members of BFT channels |
+//! | [`ordain`] | families with the prefix `ordain_` |
+//! | [`protection`] | Ordain's families for limits |
 //!
-//! `docs/operating/metrics.md` says which to alert on.
+//! `docs/operating/metrics.md` lists the metrics to alert on.
 
 pub mod ordain;
 pub mod protection;
@@ -42,9 +42,9 @@ pub struct Families {
     pub process: Process,
     /// The version, as a label.
     pub version: Family<Gauge>,
-    /// Families that the reference does not have.
+    /// Families that Fabric does not have.
     pub ordain: OrdainFamilies,
-    /// What was refused to protect the node.
+    /// Work that was rejected to protect the node.
     pub protection: Protection,
 }
 
@@ -64,7 +64,7 @@ impl Families {
             process: Process::new(registry),
             version: registry.gauges(
                 "fabric_version",
-                "Always 1; the label is the version of this program.",
+                "Always 1; the label is the version of this binary.",
                 &["version"],
             ),
             ordain: OrdainFamilies::new(registry),

@@ -1,5 +1,4 @@
-//! Families that the reference does not have: whether channels can order, where time goes, what waits, and what will
-//! run out.
+//! Ordain-specific metric families: channel health, latency, queue depth and resource limits.
 
 use ::metrics::family::Family;
 use ::metrics::{Counter, Gauge, Histogram, Registry};
@@ -10,10 +9,10 @@ use super::CHANNEL;
 const STAGE_BOUNDS: &[f64] = &[
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
-/// Buckets for numbers of blocks or writes with one sync.
+/// Buckets for the number of blocks or writes per sync.
 const BATCH_BOUNDS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0];
 
-/// Families that the reference does not have.
+/// Metric families that Fabric does not have.
 pub struct OrdainFamilies {
     pub channels: ChannelFamilies,
     pub envelopes: EnvelopeFamilies,
@@ -51,7 +50,7 @@ pub struct ChannelFamilies {
     pub archived_height: Family<Gauge>,
     pub archive_missing: Family<Gauge>,
     pub retention_stalled: Family<Gauge>,
-    /// Requests for blocks that are pruned and not read from an archive.
+    /// Requests for pruned blocks that could not be read from an archive.
     pub missing_requests: Family<Counter>,
     /// Bytes in the chain's mailbox.
     pub mailbox_bytes: Family<Gauge>,
@@ -65,29 +64,29 @@ impl ChannelFamilies {
         Self {
             lag: registry.gauges(
                 "ordain.channel_lag_blocks",
-                "Blocks that this node knows of and does not have: committed and not durable here, or claimed by an \
+                "Number of blocks that this node is behind: committed but not yet durable, or reported by an \
                  orderer that it fetches from.",
                 CHANNEL,
             ),
             leader_id: registry.gauges(
                 "ordain.raft_leader_id",
-                "Raft id of the leader that this node knows of; 0: none.",
+                "Raft id of the current leader, or 0 if there is none.",
                 CHANNEL,
             ),
-            term: registry.gauges("ordain.raft_term", "Raft's term; it rises with each election.", CHANNEL),
+            term: registry.gauges("ordain.raft_term", "Current Raft term; increases with each election.", CHANNEL),
             quorum_have: registry.gauges(
                 "ordain.raft_quorum_have",
-                "Consenters that the leader has heard of lately; 0 without a leader.",
+                "Number of consenters recently in contact with the leader; 0 without a leader.",
                 CHANNEL,
             ),
             quorum_need: registry.gauges(
                 "ordain.raft_quorum_need",
-                "Consenters that it takes to order.",
+                "Number of consenters required for a quorum.",
                 CHANNEL,
             ),
             quarantined: registry.gauges(
                 "ordain.channel_quarantined",
-                "1 while the channel is out of order on this node until somebody looks after it, else 0.",
+                "1 while the channel is quarantined on this node and needs operator action, else 0.",
                 CHANNEL,
             ),
             damaged: registry.gauges(
@@ -102,12 +101,12 @@ impl ChannelFamilies {
             ),
             first_block: registry.gauges(
                 "ordain.ledger_first_block",
-                "All blocks from this one on are on the disk; 0 unless the channel was pruned or joined late.",
+                "First block from which the ledger on disk is complete; 0 unless the channel was pruned or joined late.",
                 CHANNEL,
             ),
             archived_height: registry.gauges(
                 "ordain.ledger_archived_height",
-                "The block up to which the archive has the channel; 0 without an archive.",
+                "Height of the channel in the archive; 0 without an archive.",
                 CHANNEL,
             ),
             archive_missing: registry.gauges(
@@ -117,25 +116,26 @@ impl ChannelFamilies {
             ),
             retention_stalled: registry.gauges(
                 "ordain.ledger_retention_stalled",
-                "1 while the archive fails, is another one or lacks blocks, or blocks are not pruned for lack of another copy; else 0.",
+                "1 while the archive is failing, mismatched or incomplete, or pruning is waiting for another \
+                 copy of the blocks; else 0.",
                 CHANNEL,
             ),
             missing_requests: registry.counters(
                 "ordain.deliver_missing_blocks_count",
-                "Requests for a block that is pruned here and could not be read from an archive.",
+                "Number of requests for a pruned block that could not be read from an archive.",
                 CHANNEL,
             ),
             mailbox_bytes: registry.gauges(
                 "ordain.chain_mailbox_bytes",
-                "Bytes offered to the chain and not taken up yet; clients wait at 1 MiB.",
+                "Bytes queued in the chain's mailbox; clients block at 1 MiB.",
                 CHANNEL,
             ),
             pending: registry.gauges(
                 "ordain.chain_pending_envelopes",
-                "Envelopes that this node took in and has not seen in a block yet.",
+                "Number of envelopes accepted by this node that are not in a block yet.",
                 CHANNEL,
             ),
-            pending_bytes: registry.gauges("ordain.chain_pending_bytes", "Their bytes.", CHANNEL),
+            pending_bytes: registry.gauges("ordain.chain_pending_bytes", "Total size of the pending envelopes, in bytes.", CHANNEL),
         }
     }
 }
@@ -143,7 +143,7 @@ impl ChannelFamilies {
 pub struct EnvelopeFamilies {
     pub stages: Family<Histogram>,
     pub sync_blocks: Family<Histogram>,
-    /// Writes to the raft log with one sync.
+    /// Raft log writes per sync.
     pub log_sync_writes: Histogram,
     /// Accepted envelopes that were dropped.
     pub dropped: Family<Counter>,
@@ -155,32 +155,32 @@ impl EnvelopeFamilies {
         Self {
             stages: registry.histograms(
                 "ordain.stage_duration_seconds",
-                "Where the time of an envelope goes. validate: its checks; order: from the oldest envelope of a block \
-                 being offered to the chain to the cut, on the node that cuts; consensus: from a block's way into the raft \
-                 log to its commit; write: from a block being handed to the ledger until it is durable; total: from an \
-                 envelope being offered to the chain until its block is durable here.",
+                "Envelope latency by stage. validate: validation; order: from submission of a block's oldest \
+                 envelope to the cut, on the node that cuts the block; consensus: from appending a block to \
+                 the Raft log to its commit; write: from passing a block to the ledger until it is durable; \
+                 total: from submission of an envelope to the chain until its block is durable on this node.",
                 &["channel", "stage"],
                 STAGE_BOUNDS,
             ),
             sync_blocks: registry.histograms(
                 "ordain.ledger_sync_blocks",
-                "Blocks made durable by one sync.",
+                "Number of blocks persisted per sync.",
                 CHANNEL,
                 BATCH_BOUNDS,
             ),
             log_sync_writes: registry.histogram(
                 "ordain.raft_log_sync_writes",
-                "Writes to the raft log, of all channels, made durable by one sync.",
+                "Number of Raft log writes persisted per sync, across all channels.",
                 BATCH_BOUNDS,
             ),
             dropped: registry.counters(
                 "ordain.submissions_dropped_count",
-                "Envelopes that were taken in and dropped, since the config changed and they are not valid any more.",
+                "Number of accepted envelopes that were dropped because a config change invalidated them.",
                 CHANNEL,
             ),
             refused: registry.counters(
                 "ordain.refused_count",
-                "Envelopes refused, by the reason. Names of channels that are not here count as unknown.",
+                "Number of rejected envelopes, by reason. Channels that this node does not have are labelled unknown.",
                 &["channel", "reason"],
             ),
         }
@@ -190,12 +190,12 @@ impl EnvelopeFamilies {
 pub struct PeerFamilies {
     /// Queued bytes for a peer.
     pub queue_bytes: Family<Gauge>,
-    /// Most queued bytes for a peer.
+    /// Maximum number of bytes queued for a peer.
     pub queue_bytes_max: Family<Gauge>,
     pub refused: Family<Counter>,
     /// Messages dropped because the inbox was full.
     pub inbox_full: Counter,
-    /// Streams to peers that were given up.
+    /// Stalled streams to peers that were closed.
     pub streams_stalled: Counter,
 }
 
@@ -205,26 +205,26 @@ impl PeerFamilies {
         Self {
             queue_bytes: registry.gauges(
                 "ordain.cluster_egress_queue_bytes",
-                "Bytes that wait for a peer.",
+                "Bytes queued for a peer.",
                 queue,
             ),
             queue_bytes_max: registry.gauges(
                 "ordain.cluster_egress_queue_bytes_max",
-                "Bytes that may wait for a peer.",
+                "Maximum number of bytes that can be queued for a peer.",
                 queue,
             ),
             refused: registry.counters(
                 "ordain.cluster_refused_count",
-                "Calls and messages of other orderers that were refused, by the reason.",
+                "Number of rejected calls and messages from other orderers, by reason.",
                 &["reason"],
             ),
             inbox_full: registry.counter(
                 "ordain.cluster_inbox_full_count",
-                "Messages of other orderers that were dropped since the chain's inbox was full.",
+                "Number of messages from other orderers that were dropped because the chain's inbox was full.",
             ),
             streams_stalled: registry.counter(
                 "ordain.cluster_streams_stalled_count",
-                "Streams to peers that were given up since nothing was taken from them.",
+                "Number of streams that were closed because the peer stopped reading.",
             ),
         }
     }
@@ -234,7 +234,7 @@ pub struct HostFamilies {
     /// Free bytes of file systems.
     pub disk_free: Family<Gauge>,
     pub disk_size: Family<Gauge>,
-    /// Whether intake waits for space.
+    /// Whether intake is paused until disk space is available.
     pub intake_paused: Gauge,
     pub certificate_days: Family<Gauge>,
     pub hsm_sign_time: Histogram,
@@ -247,26 +247,26 @@ impl HostFamilies {
         Self {
             disk_free: registry.gauges(
                 "ordain.disk_free_bytes",
-                "Bytes that this process may still write where a folder is.",
+                "Bytes available to this process on the folder's file system.",
                 &["folder"],
             ),
             disk_size: registry.gauges(
                 "ordain.disk_size_bytes",
-                "Size of the file system where a folder is.",
+                "Size of the folder's file system, in bytes.",
                 &["folder"],
             ),
             intake_paused: registry.gauge(
                 "ordain.intake_paused",
-                "1 while envelopes wait since a ledger has no room on its disk, else 0.",
+                "1 while intake is paused because a ledger's disk is full, else 0.",
             ),
             certificate_days: registry.gauges(
                 "ordain.certificate_days_left",
-                "Days until the certificate ends that this node uses in a role; below 0 afterwards.",
+                "Days until this node's certificate for the role expires; negative after expiry.",
                 &["role"],
             ),
             hsm_sign_time: registry.histogram(
                 "ordain.hsm_sign_duration",
-                "Seconds that the HSM took for a signature.",
+                "Duration of an HSM signing operation, in seconds.",
                 STAGE_BOUNDS,
             ),
             new_key_pending: registry.gauge(
@@ -275,7 +275,7 @@ impl HostFamilies {
             ),
             hsm_failing: registry.gauge(
                 "ordain.hsm_failing",
-                "1 while the HSM does not sign, so that blocks wait and nothing is taken in; else 0.",
+                "1 while the HSM fails to sign, which delays blocks and stops intake; else 0.",
             ),
         }
     }

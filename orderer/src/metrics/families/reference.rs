@@ -1,4 +1,4 @@
-//! Families of the reference: names and buckets of `docs/spec/behaviour.md` §9.1, types and labels of
+//! Fabric's metric families. Names and buckets follow `docs/spec/behaviour.md` §9.1; types and labels follow
 //! `docs/operating/metrics.md`.
 
 use ::metrics::family::Family;
@@ -7,18 +7,18 @@ use ::metrics::{Counter, Gauge, Histogram};
 
 use super::CHANNEL;
 
-/// Buckets of the reference for writing blocks, in seconds.
+/// Fabric's buckets for block write latency, in seconds.
 pub(super) const COMMIT_BOUNDS: &[f64] = &[0.005, 0.01, 0.015, 0.05, 0.1, 1.0, 10.0];
-/// Buckets of etcd for syncs of its log: from 1 ms on, each twice the one before, in seconds.
+/// etcd's buckets for log sync latency, in seconds: doubling from 1 ms.
 const FSYNC_BOUNDS: &[f64] = &[
     0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192,
 ];
 /// `broadcast_*`: by channel, header type and status.
 pub struct Broadcast {
     pub processed: Family<Counter>,
-    /// Time of the checks of a batch.
+    /// Time to validate a batch.
     pub validate: Family<Histogram>,
-    /// Time from there until the chain has accepted them.
+    /// Time from validation until the chain accepts the batch.
     pub enqueue: Family<Histogram>,
 }
 
@@ -28,19 +28,19 @@ impl Broadcast {
         Self {
             processed: registry.counters(
                 "broadcast.processed_count",
-                "Envelopes answered. Names of channels that are not here count as unknown.",
+                "Number of envelopes processed. Channels that this node does not have are labelled unknown.",
                 labels,
             ),
             validate: registry.histograms(
                 "broadcast.validate_duration",
-                "Seconds from taking up an envelope to its verdict. Those of one stream are checked in batches, and each \
-                 takes as long as its batch.",
+                "Time to validate an envelope, in seconds. A stream's envelopes are validated in batches, \
+                 and each records the duration of its batch.",
                 labels,
                 DEFAULT_BOUNDS,
             ),
             enqueue: registry.histograms(
                 "broadcast.enqueue_duration",
-                "Seconds from the verdict on an envelope until its channel's chain has taken it.",
+                "Time from validation until the channel's chain accepts the envelope, in seconds.",
                 labels,
                 DEFAULT_BOUNDS,
             ),
@@ -68,23 +68,23 @@ impl Deliver {
             ),
             requests_received: registry.counters(
                 "deliver.requests_received",
-                "Requests for blocks of a channel that is here.",
+                "Number of deliver requests received for channels on this node.",
                 &["channel", "filtered", "data_type"],
             ),
             requests_completed: registry.counters(
                 "deliver.requests_completed",
-                "Requests for blocks that have ended; success is whether all that was asked for was sent.",
+                "Number of completed deliver requests; success indicates whether all requested blocks were sent.",
                 &["channel", "filtered", "data_type", "success"],
             ),
-            streams_opened: registry.counter("deliver.streams_opened", "Deliver calls that began."),
-            streams_closed: registry.counter("deliver.streams_closed", "Deliver calls that ended."),
+            streams_opened: registry.counter("deliver.streams_opened", "Number of deliver streams opened."),
+            streams_closed: registry.counter("deliver.streams_closed", "Number of deliver streams closed."),
         }
     }
 }
 
 /// `cluster_comm_*`. The label `host` is the address of a consenter in the channel's config.
 pub struct Cluster {
-    /// Most queued messages for a peer.
+    /// Maximum number of messages queued for a peer.
     pub queue_capacity: Family<Gauge>,
     pub queue_length: Family<Gauge>,
     /// Tasks that serve queues.
@@ -106,35 +106,43 @@ impl Cluster {
         Self {
             queue_capacity: registry.gauges(
                 "cluster.comm.egress_queue_capacity",
-                "Messages that may wait for a peer, all queues of this type together. Transactions are bounded by their \
-                 bytes, see ordain_cluster_egress_queue_bytes_max.",
+                "Total capacity of a peer's queues of this type, in messages. Transactions are limited by \
+                 size; see ordain_cluster_egress_queue_bytes_max.",
                 queue,
             ),
             queue_length: registry.gauges(
                 "cluster.comm.egress_queue_length",
-                "Messages that wait for a peer.",
+                "Number of messages queued for a peer.",
                 queue,
             ),
             queue_workers: registry.gauges(
                 "cluster.comm.egress_queue_workers",
-                "Queues towards peers that are worked off.",
+                "Number of egress queues that are being served.",
                 CHANNEL,
             ),
-            streams: registry.gauges("cluster.comm.egress_stream_count", "Open streams to peers.", CHANNEL),
+            streams: registry.gauges(
+                "cluster.comm.egress_stream_count",
+                "Open streams to peers.",
+                CHANNEL,
+            ),
             connections: registry.gauge(
                 "cluster.comm.egress_tls_connection_count",
                 "Open TLS connections to peers; all channels share them.",
             ),
-            ingress_streams: registry.gauge("cluster.comm.ingress_stream_count", "Open streams of peers."),
+            ingress_streams: registry.gauge(
+                "cluster.comm.ingress_stream_count",
+                "Number of open streams from peers.",
+            ),
             dropped: registry.counters(
                 "cluster.comm.msg_dropped_count",
-                "Messages to a peer that were dropped since their queue was full, or since newer ones replace them.",
+                "Number of messages to a peer that were dropped because the queue was full or newer messages \
+                 superseded them.",
                 &["host", "channel"],
             ),
             send_time: registry.histograms(
                 "cluster.comm.msg_send_time",
-                "Seconds from the turn of a message until HTTP/2 has taken it. Messages that are sent together take as \
-                 long as all of them.",
+                "Time from dequeuing a message until HTTP/2 accepts it, in seconds. Messages sent together \
+                 each record the duration of the batch.",
                 &["host", "channel"],
                 DEFAULT_BOUNDS,
             ),
@@ -155,14 +163,14 @@ pub struct Consensus {
     /// Block of the newest checkpoint.
     pub snapshot_block: Family<Gauge>,
     pub config_proposals: Family<Counter>,
-    /// Other proposed envelopes.
+    /// Proposed non-config envelopes.
     pub normal_proposals: Family<Counter>,
     pub leader_changes: Family<Counter>,
     /// Envelopes that were not accepted.
     pub proposal_failures: Family<Counter>,
-    /// Time of writes to the log.
+    /// Log write latency.
     pub persist: Family<Histogram>,
-    /// Time of syncs of the log.
+    /// Log sync latency.
     pub fsync: Histogram,
 }
 
@@ -177,17 +185,17 @@ impl Consensus {
             ),
             active_nodes: registry.gauges(
                 "consensus.etcdraft.active_nodes",
-                "Consenters that the leader has heard of lately, itself included; 0 without a leader.",
+                "Number of consenters recently in contact with the leader, including the leader; 0 without a leader.",
                 CHANNEL,
             ),
             cluster_size: registry.gauges(
                 "consensus.etcdraft.cluster_size",
-                "Consenters by the config in force.",
+                "Number of consenters in the current config.",
                 CHANNEL,
             ),
             committed_block: registry.gauges(
                 "consensus.etcdraft.committed_block_number",
-                "Number of the newest block that is agreed on and durable here.",
+                "Number of the latest committed block that is durable on this node.",
                 CHANNEL,
             ),
             is_leader: registry.gauges(
@@ -197,45 +205,45 @@ impl Consensus {
             ),
             snapshot_block: registry.gauges(
                 "consensus.etcdraft.snapshot_block_number",
-                "Number of the block of the newest checkpoint of the raft log.",
+                "Block number of the latest Raft log checkpoint.",
                 CHANNEL,
             ),
             config_proposals: registry.counters(
                 "consensus.etcdraft.config_proposals_received",
-                "Config envelopes that clients gave to this node and its chain has taken up.",
+                "Number of config envelopes from this node's clients that the chain has received.",
                 CHANNEL,
             ),
             normal_proposals: registry.counters(
                 "consensus.etcdraft.normal_proposals_received",
-                "Other envelopes that clients gave to this node and its chain has taken up.",
+                "Number of non-config envelopes from this node's clients that the chain has received.",
                 CHANNEL,
             ),
             leader_changes: registry.counters(
                 "consensus.etcdraft.leader_changes",
-                "How often the leader changed, to nobody included, since the start.",
+                "Number of leader changes since startup, including losses of the leader.",
                 CHANNEL,
             ),
             proposal_failures: registry.counters(
                 "consensus.etcdraft.proposal_failures",
-                "Envelopes that passed their checks and the chain did not take: no leader, or it is stopped.",
+                "Number of valid envelopes that the chain rejected because it had no leader or was stopped.",
                 CHANNEL,
             ),
             persist: registry.histograms(
                 "consensus.etcdraft.data_persist_duration",
-                "Seconds from handing raft's data to the log until it is durable.",
+                "Time to persist Raft data to the log, in seconds.",
                 CHANNEL,
                 DEFAULT_BOUNDS,
             ),
             fsync: registry.histogram(
                 "etcd.disk_wal_fsync_duration_seconds",
-                "Seconds of one durable write of the raft log, which all channels share.",
+                "Duration of one durable write to the Raft log, which all channels share, in seconds.",
                 FSYNC_BOUNDS,
             ),
         }
     }
 }
 
-/// `consensus_BFT_*`, beside the families of raft: those count on BFT channels too.
+/// `consensus_BFT_*`. The Raft families are also reported for BFT channels.
 pub struct Bft {
     /// Members.
     pub cluster_size: Family<Gauge>,
@@ -250,12 +258,12 @@ impl Bft {
         Self {
             cluster_size: registry.gauges(
                 "consensus.BFT.cluster_size",
-                "Consenters of a BFT channel by the config in force.",
+                "Number of consenters in the current config of a BFT channel.",
                 CHANNEL,
             ),
             committed_block: registry.gauges(
                 "consensus.BFT.committed_block_number",
-                "Number of the newest block of a BFT channel that is agreed on and durable here.",
+                "Number of the latest committed block of a BFT channel that is durable on this node.",
                 CHANNEL,
             ),
             is_leader: registry.gauges(
@@ -282,10 +290,15 @@ pub struct Ledger {
 impl Ledger {
     pub(super) fn new(registry: &mut Registry) -> Self {
         Self {
-            height: registry.gauges("ledger.blockchain_height", "Blocks that are durable here.", CHANNEL),
+            height: registry.gauges(
+                "ledger.blockchain_height",
+                "Number of blocks that are durable on this node.",
+                CHANNEL,
+            ),
             commit_time: registry.histograms(
                 "ledger.blockstorage_commit_time",
-                "Seconds of writing and syncing a block. Blocks that share a sync take as long as all of them.",
+                "Time to write and sync a block, in seconds. Blocks that share a sync each record the \
+                 duration of the batch.",
                 CHANNEL,
                 COMMIT_BOUNDS,
             ),
@@ -305,12 +318,12 @@ impl Participation {
         Self {
             relation: registry.gauges(
                 "participation.consensus_relation",
-                "What this node is in the channel: 0 other, 1 consenter, 2 follower, 3 config-tracker.",
+                "This node's consensus relation to the channel: 0 other, 1 consenter, 2 follower, 3 config-tracker.",
                 CHANNEL,
             ),
             status: registry.gauges(
                 "participation.status",
-                "How the channel stands on this node: 0 inactive, 1 active, 2 onboarding, 3 failed.",
+                "Status of the channel on this node: 0 inactive, 1 active, 2 onboarding, 3 failed.",
                 CHANNEL,
             ),
         }
@@ -329,7 +342,7 @@ impl Logging {
         Self {
             checked: registry.counters(
                 "logging.entries_checked",
-                "Log entries that the logging spec let through.",
+                "Number of log entries that passed the logging spec.",
                 &["level"],
             ),
             written: registry.counters(

@@ -1,4 +1,4 @@
-//! `consensus_smartbft_*`: members of BFT channels, by the names of the reference. Most are read from the state of a chain.
+//! `consensus_smartbft_*`: metrics of BFT channel members, under Fabric's names. Most are read from the chain's state.
 
 use ::metrics::family::{Collect as _, Family};
 use ::metrics::registry::Registry;
@@ -12,7 +12,7 @@ use crate::metrics::ChannelMetrics;
 
 type Read = fn(&BftState) -> u64;
 
-/// Why a request does not come into the pool. For want of room none is refused: its client waits.
+/// Reasons why the pool rejects a request. A full pool never rejects one: the client waits instead.
 const TOO_LARGE: &str = "MAX_BYTES";
 const NO_ROOM: &str = "SEMAPHORE_ACQUIRE_FAIL";
 
@@ -20,17 +20,17 @@ const NO_ROOM: &str = "SEMAPHORE_ACQUIRE_FAIL";
 const GAUGES: [(&str, &str, Read); 10] = [
     (
         "consensus.smartbft.pool_count_of_elements",
-        "Requests that wait here, of all members.",
+        "Number of requests in the pool, from all members.",
         |state| state.waiting,
     ),
     (
         "consensus.smartbft.view_number",
-        "View that this member works in, or worked in last.",
+        "Current or most recent active view of this member.",
         |state| state.view,
     ),
     (
         "consensus.smartbft.view_leader_id",
-        "Id of the leader of that view.",
+        "Id of the leader of the current or most recent active view.",
         |state| state.leader,
     ),
     (
@@ -45,7 +45,7 @@ const GAUGES: [(&str, &str, Read); 10] = [
     ),
     (
         "consensus.smartbft.view_phase",
-        "0 without a proposal, 1 while this member votes for one, 2 once a quorum does, 3 between two views.",
+        "View phase: 0 no proposal, 1 this member is voting for a proposal, 2 a quorum is voting for it, 3 view change.",
         |state| state.phase,
     ),
     (
@@ -55,17 +55,17 @@ const GAUGES: [(&str, &str, Read); 10] = [
     ),
     (
         "consensus.smartbft.viewchange_current_view",
-        "View that this member has committed itself to.",
+        "View that this member has committed to.",
         |state| state.committed_view,
     ),
     (
         "consensus.smartbft.viewchange_next_view",
-        "View that this member asks for, or is committed to.",
+        "View that this member has requested or committed to.",
         |state| state.asked_view,
     ),
     (
         "consensus.smartbft.viewchange_real_view",
-        "View that this member worked in last.",
+        "Most recent active view of this member.",
         |state| state.view,
     ),
 ];
@@ -73,22 +73,22 @@ const GAUGES: [(&str, &str, Read); 10] = [
 const COUNTERS: [(&str, &str, Read); 8] = [
     (
         "consensus.smartbft.pool_count_of_elements_all",
-        "Requests that came in, of all members.",
+        "Number of requests received, from all members.",
         |state| state.counts.requests,
     ),
     (
         "consensus.smartbft.pool_count_leader_forward_request",
-        "Requests handed to a leader, each time that this was done.",
+        "Number of times that a request was forwarded to a leader.",
         |state| state.counts.forwarded,
     ),
     (
         "consensus.smartbft.pool_count_timeout_two_step",
-        "Requests that a leader has not ordered in time, so that this member complained.",
+        "Number of requests that the leader did not order in time, causing this member to complain.",
         |state| state.counts.overdue,
     ),
     (
         "consensus.smartbft.pool_count_of_delete_request",
-        "Requests given up, since nobody has ordered them in time.",
+        "Number of requests that expired without being ordered.",
         |state| state.counts.expired,
     ),
     (
@@ -98,17 +98,17 @@ const COUNTERS: [(&str, &str, Read); 8] = [
     ),
     (
         "consensus.smartbft.view_count_batch_all",
-        "Blocks decided by votes of this member.",
+        "Number of blocks decided with this member's votes.",
         |state| state.counts.blocks,
     ),
     (
         "consensus.smartbft.view_count_txs_all",
-        "Envelopes in these blocks.",
+        "Number of envelopes in the blocks decided with this member's votes.",
         |state| state.counts.transactions,
     ),
     (
         "consensus.smartbft.view_size_batch",
-        "Bytes of these blocks.",
+        "Total size of the blocks decided with this member's votes, in bytes.",
         |state| state.counts.block_bytes,
     ),
 ];
@@ -116,12 +116,12 @@ const COUNTERS: [(&str, &str, Read); 8] = [
 pub struct SmartBft {
     gauges: Vec<(Family<Gauge>, Read)>,
     counters: Vec<(Family<Counter>, Read)>,
-    /// Requests that did not come into the pool, by the reason.
+    /// Requests that the pool rejected, by reason.
     refused: Family<Counter>,
     blacklisted: Family<Gauge>,
     is_blacklisted: Family<Gauge>,
     log_files: Family<Gauge>,
-    /// Time of this node's own requests from the mailbox to the durable block.
+    /// Latency of this node's own requests, from the mailbox to the durable block.
     pub pool: Family<Histogram>,
     /// Time from a proposal to its decision.
     pub decide: Family<Histogram>,
@@ -139,28 +139,29 @@ impl SmartBft {
             counters: counters.into(),
             pool: time(
                 "consensus.smartbft.pool_latency_of_elements",
-                "Seconds from an envelope of this node's clients being offered until its block is durable here.",
+                "Time from submission of an envelope by this node's clients until its block is durable on \
+                 this node, in seconds.",
             ),
             decide: time(
                 "consensus.smartbft.view_latency_batch_processing",
-                "Seconds from a proposal's way into the log to its decision.",
+                "Time from appending a proposal to the log until it is decided, in seconds.",
             ),
             write: time(
                 "consensus.smartbft.view_latency_batch_save",
-                "Seconds of writing a decided block.",
+                "Time to write a decided block, in seconds.",
             ),
             sync: time(
                 "consensus.smartbft.consensus_latency_sync",
-                "Seconds of looking for blocks that others have, and fetching them.",
+                "Time to discover and fetch missing blocks from other members, in seconds.",
             ),
             refused: registry.counters(
                 "consensus.smartbft.pool_count_of_fail_add_request",
-                "Requests that this member did not take, by the reason.",
+                "Number of requests that this member rejected, by reason.",
                 &["channel", "reason"],
             ),
             blacklisted: registry.gauges(
                 "consensus.smartbft.blacklist_count",
-                "Always 0: leaders do not take turns, so none is left out.",
+                "Always 0: leaders do not rotate, so no member is blacklisted.",
                 CHANNEL,
             ),
             is_blacklisted: registry.gauges(
@@ -200,7 +201,7 @@ impl SmartBft {
         counted.member(&self.log_files, &[]).set_count(log_files);
     }
 
-    /// Ends the gauges of a channel in which this node is no member any more.
+    /// Removes the gauges of a channel of which this node is no longer a member.
     pub fn forget(&self, channel: &str) {
         let more = [&self.blacklisted, &self.is_blacklisted, &self.log_files];
         for gauge in self.gauges.iter().map(|(family, _)| family).chain(more) {

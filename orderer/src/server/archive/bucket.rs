@@ -20,25 +20,26 @@ use super::OpenError;
 use super::variables::{self, Names};
 use crate::config::{ArchiveLocation, Cloud, Environment};
 
-/// A request may take this long,
+/// Base timeout of a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// and a second more for each so many bytes.
+/// The timeout grows by one second for each multiple of this many bytes.
 const BYTES_A_SECOND_MIN: u64 = 256 << 10;
 /// The name of an object that does not exist. No channel name begins with a dot.
 const PROBE: &str = ".config-check";
 
 #[derive(Debug)]
 pub struct Bucket {
-    /// Not empty. The first one reads and lists.
+    /// Never empty. The first client is used for reading and listing.
     clients: Vec<Box<dyn object_store::ObjectStore>>,
-    /// The way of uploading that worked last; see [`Self::upload`].
+    /// The upload mode that last succeeded; see [`Self::upload`].
     upload_mode: AtomicUsize,
     cloud: Cloud,
     prefix: Path,
     location: String,
     /// The variable that names the server.
     endpoint: &'static str,
-    /// Its own, so that it works in commands without one, and while that of the node ends. None once it is dropped.
+    /// A dedicated runtime, so that the bucket works in commands without one and during node shutdown. `None` only
+    /// during drop.
     runtime: Option<Runtime>,
 }
 
@@ -67,7 +68,7 @@ impl Bucket {
         })
     }
 
-    /// Tries the rights to read, list and write. The write has a condition that never holds, so it creates nothing.
+    /// Checks read, list and write permissions. The write has a precondition that always fails, so it creates nothing.
     pub fn probe(&self) -> io::Result<()> {
         let (client, path) = (
             &self.clients[0],
@@ -77,7 +78,7 @@ impl Bucket {
         self.wait(0, client.list(Some(&path)).try_next())
             .map_err(|error| {
                 let advice =
-                    "check the bucket's name in FileLedger.Archive, its region, and the right to list it";
+                    "check the bucket name in FileLedger.Archive, the region, and the permission to list the bucket";
                 io::Error::new(error.kind(), format!("{error}; {advice}"))
             })?;
         let never = PutMode::Update(UpdateVersion {
@@ -92,7 +93,7 @@ impl Bucket {
                 return Err(io::Error::new(error.kind(), format!("cannot write: {error}")));
             }
             Err(_) => {}
-            // The server ignores conditions. The node needs no right to delete, so this may fail.
+            // The server ignores preconditions. The node does not need delete permission, so this may fail.
             Ok(_) => drop(self.wait(0, client.delete(&path))),
         }
         Ok(())
@@ -127,7 +128,7 @@ impl Bucket {
         self.wait(bytes.len() as u64, put).map(drop)
     }
 
-    /// Waits for a request that moves `bytes`.
+    /// Waits for a request that transfers `bytes`.
     fn wait<T>(&self, bytes: u64, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
         let runtime = self.runtime.as_ref().ok_or(ErrorKind::NotConnected)?;
         let seconds = RESPONSE_TIMEOUT.as_secs() + bytes / BYTES_A_SECOND_MIN;
@@ -168,7 +169,7 @@ impl Bucket {
             PermissionDenied { .. } | Unauthenticated { .. } => (
                 ErrorKind::PermissionDenied,
                 format!(
-                    "; check {}, the rights, and the object's storage class",
+                    "; check {}, the permissions, and the object's storage class",
                     names.credentials
                 ),
             ),
@@ -207,7 +208,7 @@ fn cause_of<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'st
 }
 
 impl ObjectStore for Bucket {
-    /// Servers have no common way to report a header that they miss or do not implement, so each mode is tried.
+    /// Servers have no standard way to report a missing or unsupported header, so each mode is tried.
     fn create(&self, channel: &ChannelId, name: &str, bytes: Bytes) -> io::Result<()> {
         let (path, usual) = (
             self.object(channel, name),
@@ -230,7 +231,7 @@ impl ObjectStore for Bucket {
         let (client, path) = (&self.clients[0], self.object(channel, name));
         let (start, len) = (range.start, range.end.saturating_sub(range.start));
         self.wait(len, client.get_range(&path, range)).or_else(|error| {
-            // Servers refuse a range that begins behind the end of a truncated object.
+            // Servers reject a range that starts past the end of a truncated object.
             let is_truncated = error.kind() == ErrorKind::Other
                 && self
                     .wait(0, client.head(&path))
@@ -257,7 +258,7 @@ impl ObjectStore for Bucket {
 }
 
 impl Drop for Bucket {
-    /// A task may drop it, and must not wait.
+    /// Shuts down in the background, because an async task may drop the bucket and must not block.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();

@@ -1,6 +1,6 @@
-//! Opens the archive of `FileLedger.Archive`: a folder, or a bucket by the crate `object_store`.
+//! Opens the archive in `FileLedger.Archive`: a folder, or a bucket accessed through the `object_store` crate.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `variables` | validates the environment variables, and builds the clients |
 //! | `bucket` | requests, and which setting their errors point to |
@@ -21,7 +21,7 @@ use crate::config::{ArchiveLocation, Environment};
 pub use bucket::Bucket;
 pub use variables::{has_credentials, has_endpoint};
 
-/// Why the archive's settings cannot work. Never holds a credential.
+/// Invalid archive settings. Never contains a credential.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error("{variable} {fault}")]

@@ -12,9 +12,9 @@ use object_store::{Certificate, ClientConfigKey, ClientOptions, ObjectStore, Ret
 use super::OpenError;
 use crate::config::{Cloud, Environment};
 
-/// The client's own limit is the same for requests of any size, so it is put out of the way.
+/// The client's timeout does not depend on the request size, so it is set high enough never to apply.
 const CLIENT_TIMEOUT: &str = "2h";
-/// Few, because every user of the archive retries later.
+/// Kept low because every caller of the archive retries later.
 const RETRIES_MAX: usize = 2;
 const QUOTES: [char; 6] = ['"', '\'', '“', '”', '‘', '’'];
 const AWS_KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
@@ -23,11 +23,11 @@ const AWS_KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
 pub enum Fault {
     #[error("is empty; set it, or remove it")]
     Empty,
-    #[error("has a space or a line break at one end, or a control character; remove it")]
+    #[error("has leading or trailing whitespace, or a control character; remove it")]
     Whitespace,
     #[error("is enclosed in quotes, which are taken as part of the value; remove them")]
     Quotes,
-    #[error("has a space or a character outside of ASCII")]
+    #[error("contains a space or a non-ASCII character")]
     NotAscii,
     #[error("must be a URL such as https://HOST:PORT, without credentials or options")]
     NotUrl,
@@ -42,13 +42,13 @@ pub enum Fault {
 /// The variables of a cloud.
 pub(super) struct Names {
     prefix: &'static str,
-    /// The first one that is set counts.
+    /// The first variable that is set is used.
     endpoints: &'static [&'static str],
     allow_http: &'static str,
-    /// For messages.
+    /// The credential variables, as listed in error messages.
     pub(super) credentials: &'static str,
     pub(super) ca_bundle: &'static str,
-    /// Each of them selects other credentials than the default, the machine's role.
+    /// Variables that override the default credentials (the machine's role).
     credential_sources: &'static [&'static str],
 }
 
@@ -93,7 +93,7 @@ impl Names {
         }
     }
 
-    /// The variable that names the server, or would.
+    /// Returns the endpoint variable that is set, or the default one.
     pub(super) fn endpoint(&self, environment: &Environment) -> &'static str {
         let set = self
             .endpoints
@@ -116,7 +116,7 @@ pub fn has_credentials(cloud: Cloud, environment: &Environment) -> bool {
     Names::of(cloud).credential_sources.iter().any(is_usable)
 }
 
-/// Whether the server is another one than the cloud's own.
+/// Whether a custom endpoint replaces the cloud's default.
 pub fn has_endpoint(cloud: Cloud, environment: &Environment) -> bool {
     environment.contains_key(Names::of(cloud).endpoint(environment))
 }
@@ -246,7 +246,7 @@ fn validate(cloud: Cloud, names: &Names, environment: &Environment) -> Result<()
     }
 }
 
-/// Finds the remains of copying and pasting, and of `echo` into a secret's file.
+/// Detects stray characters left by copy and paste, or by `echo` into a secret file.
 fn check_pasted(value: &str) -> Result<(), Fault> {
     if value.trim() != value || value.contains(char::is_control) {
         return Err(Fault::Whitespace);

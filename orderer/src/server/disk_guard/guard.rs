@@ -7,10 +7,10 @@ use crate::config::DiskGuard;
 /// A folder with data of the node, and its free space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataFolder {
-    /// Its setting.
+    /// The setting that configures the folder.
     pub key: &'static str,
     pub folder: PathBuf,
-    /// Bytes that this user may still write.
+    /// Bytes available to this user.
     pub free_bytes: u64,
 }
 
@@ -22,7 +22,7 @@ pub enum GuardStep {
     Nothing,
 }
 
-/// Stops below one bound and resumes above a higher one.
+/// Stops intake below one threshold and resumes it above a higher one.
 #[derive(Debug)]
 pub struct Guard {
     settings: DiskGuard,
@@ -30,7 +30,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Intake runs at first.
+    /// Creates a guard with intake running.
     pub fn new(settings: DiskGuard) -> Self {
         Self {
             settings,
@@ -44,8 +44,11 @@ impl Guard {
     }
 
     /// Decides from the folders whose free space is known.
-    pub fn look(&mut self, places: &[DataFolder]) -> GuardStep {
-        let Some(least) = places.iter().min_by_key(|place| place.free_bytes) else {
+    pub fn look(&mut self, data_folders: &[DataFolder]) -> GuardStep {
+        let Some(least) = data_folders
+            .iter()
+            .min_by_key(|data_folder| data_folder.free_bytes)
+        else {
             return GuardStep::Nothing;
         };
         if !self.is_low && least.free_bytes < self.settings.min_free_bytes {
@@ -59,14 +62,14 @@ impl Guard {
         GuardStep::Nothing
     }
 
-    fn reason(&self, place: &DataFolder) -> String {
+    fn reason(&self, data_folder: &DataFolder) -> String {
         let megabytes = |bytes: u64| bytes >> 20;
         format!(
             "{} MB are free on the disk of {} ({}), less than General.DiskGuard.MinFree, {} MB; intake resumes at {} \
              MB",
-            megabytes(place.free_bytes),
-            place.key,
-            place.folder.display(),
+            megabytes(data_folder.free_bytes),
+            data_folder.key,
+            data_folder.folder.display(),
             megabytes(self.settings.min_free_bytes),
             megabytes(self.settings.resume_free_bytes)
         )
@@ -89,18 +92,18 @@ mod tests {
         })
     }
 
-    fn places(free: &[u64]) -> Vec<DataFolder> {
+    fn data_folders(free: &[u64]) -> Vec<DataFolder> {
         let keys = ["FileLedger.Location", "Consensus.WALDir", "Consensus.SnapDir"];
-        let place = |(key, free): (&'static str, &u64)| DataFolder {
+        let data_folder = |(key, free): (&'static str, &u64)| DataFolder {
             key,
             folder: PathBuf::from("/data"),
             free_bytes: free * MB,
         };
-        keys.into_iter().zip(free).map(place).collect()
+        keys.into_iter().zip(free).map(data_folder).collect()
     }
 
     #[test]
-    fn intake_stops_below_the_bound_and_goes_on_only_well_above_it() {
+    fn intake_stops_and_resumes_with_hysteresis() {
         let mut guard = guard();
         for (free, stops, goes_on) in [
             (500, false, false),
@@ -112,25 +115,25 @@ mod tests {
             (101, false, false),
             (99, true, false),
         ] {
-            let step = guard.look(&places(&[free]));
+            let step = guard.look(&data_folders(&[free]));
             assert_eq!(matches!(step, GuardStep::Stop(_)), stops, "{free}: {step:?}");
             assert_eq!(step == GuardStep::Resume, goes_on, "{free}: {step:?}");
         }
     }
 
     #[test]
-    fn the_disk_with_the_least_room_decides_and_is_named() {
+    fn fullest_disk_decides_and_is_named() {
         let mut guard = guard();
-        let step = guard.look(&places(&[900, 42, 900]));
+        let step = guard.look(&data_folders(&[900, 42, 900]));
         let text = "42 MB are free on the disk of Consensus.WALDir (/data), less than General.DiskGuard.MinFree, 100 \
                     MB; intake resumes at 150 MB";
         assert_eq!(step, GuardStep::Stop(text.to_owned()));
-        assert_eq!(guard.look(&places(&[149, 900, 900])), GuardStep::Nothing);
-        assert_eq!(guard.look(&places(&[150, 900, 900])), GuardStep::Resume);
+        assert_eq!(guard.look(&data_folders(&[149, 900, 900])), GuardStep::Nothing);
+        assert_eq!(guard.look(&data_folders(&[150, 900, 900])), GuardStep::Resume);
     }
 
     #[test]
-    fn disks_that_cannot_be_asked_change_nothing() {
+    fn unreadable_disks_change_nothing() {
         let mut guard = guard();
         assert_eq!(guard.look(&[]), GuardStep::Nothing);
         assert!(!guard.is_low());

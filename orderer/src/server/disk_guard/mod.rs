@@ -5,11 +5,11 @@
 //!                                                                                          └─> leaders offer leadership
 //! ```
 //!
-//! The reference runs until a write fails, and ends. Here intake stops while there is still space for accepted envelopes,
-//! fetched blocks and the log. If a disk gets full all the same, [`DiskSpace`] pauses the writers. Intake resumes at a higher
-//! bound than it stops, so that it does not flicker.
+//! Fabric runs until a write fails and then exits. Ordain stops intake while there is still space for accepted
+//! envelopes, fetched blocks and the log. If a disk fills up anyway, [`DiskSpace`] pauses the writers. The resume
+//! threshold is higher than the stop threshold, to prevent flapping.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`guard`] | when to stop and when to resume; pure |
 
@@ -30,17 +30,17 @@ use crate::multichannel::Manager;
 use crate::multichannel::disk_space::DiskSpace;
 use guard::{DataFolder, Guard, GuardStep};
 
-/// How often a leader without space offers its leadership again.
+/// Interval between leadership transfer attempts while disk space is low.
 const STEP_DOWN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Bytes that this user may still write on the file system of `folder`.
+/// Returns the bytes available to this user on the file system of `folder`.
 pub fn free_bytes(folder: &Path) -> std::io::Result<u64> {
     let found = statvfs(folder)?;
     Ok(found.f_bavail.saturating_mul(found.f_frsize))
 }
 
-/// Watches the disks of the node until its channels are dropped, unless `config` disables that. Call it when the
-/// folders exist. Uses a thread: a disk that hangs must block nothing else.
+/// Monitors the node's disks until its channels are dropped, unless disabled in `config`. Call after the folders have
+/// been created. Runs on its own thread, so that a hung disk blocks nothing else.
 pub fn start(config: &Config, manager: &Arc<Manager>) {
     let Some(settings) = config.general.disk_guard else {
         return;
@@ -85,16 +85,16 @@ struct GuardTask {
     space: DiskSpace,
     /// Shows whether intake is stopped.
     stopped: Gauge,
-    /// Weak: the end of the node waits until the Manager is dropped.
+    /// A weak reference, because shutdown waits until the `Manager` is dropped.
     manager: Weak<Manager>,
-    /// When leadership was offered last.
+    /// Time of the last leadership transfer attempt.
     stepped_aside: Option<Instant>,
 }
 
 impl GuardTask {
     fn look(&mut self) {
-        let places = self.places();
-        match self.guard.look(&places) {
+        let data_folders = self.data_folders();
+        match self.guard.look(&data_folders) {
             GuardStep::Stop(reason) => {
                 self.space.set_low(Some(reason.clone()));
                 tracing::warn!(target: LOGGER, "intake stops: {reason}");
@@ -112,20 +112,20 @@ impl GuardTask {
         }
     }
 
-    /// Leaves out folders that cannot be read: the fault is reported where they are written.
-    fn places(&self) -> Vec<DataFolder> {
-        let place = |(key, folder): &(&'static str, PathBuf)| {
+    /// Skips unreadable folders: their writers report the error.
+    fn data_folders(&self) -> Vec<DataFolder> {
+        let data_folder = |(key, folder): &(&'static str, PathBuf)| {
             Some(DataFolder {
                 key,
                 folder: folder.clone(),
                 free_bytes: free_bytes(folder).ok()?,
             })
         };
-        self.folders.iter().filter_map(place).collect()
+        self.folders.iter().filter_map(data_folder).collect()
     }
 
-    /// Offers leadership to other members, which may have space: envelopes from followers would be ordered here all the
-    /// same.
+    /// Transfers leadership to other members, which may have space. Otherwise this node would keep ordering envelopes
+    /// forwarded by followers.
     fn step_aside(&mut self, now: Instant) {
         let recently = self
             .stepped_aside

@@ -6,16 +6,16 @@ use std::time::{Duration, SystemTime};
 use jiff::Timestamp;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-/// What a certificate is used for.
+/// The purpose of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// Signs blocks and requests of this node.
     Enrollment,
-    /// Of this listener.
+    /// TLS server certificate of the named listener.
     Server(&'static str),
-    /// Of outgoing calls.
+    /// TLS client certificate for outgoing calls.
     Client,
-    /// Verifies others.
+    /// A CA certificate.
     Authority,
     /// May administer this node's organisation.
     Admin,
@@ -29,7 +29,7 @@ impl fmt::Display for Role {
             Self::Enrollment => f.write_str("enrollment certificate"),
             Self::Server(listener) => write!(f, "TLS server certificate of the {listener} listener"),
             Self::Client => f.write_str("TLS client certificate"),
-            Self::Authority => f.write_str("certificate of an authority"),
+            Self::Authority => f.write_str("CA certificate"),
             Self::Admin => f.write_str("administrator's certificate"),
             Self::Consenter => f.write_str("consenter's certificate"),
         }
@@ -40,14 +40,14 @@ impl fmt::Display for Role {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ExpiringCertificate {
     pub role: Role,
-    /// Its file, or channel and consenter.
+    /// The certificate's file, or its channel and consenter.
     pub place: String,
     pub subject: String,
-    /// Its serial number in hex.
+    /// Serial number in hex.
     pub serial: String,
-    /// Begin of its validity, in seconds since 1970.
+    /// Start of the validity period, in Unix seconds.
     pub not_before: i64,
-    /// End of its validity, in seconds since 1970.
+    /// End of the validity period, in Unix seconds.
     pub not_after: i64,
 }
 
@@ -80,20 +80,20 @@ impl ExpiringCertificate {
         self.not_after.saturating_sub(now)
     }
 
-    /// Whether its validity has not begun yet.
+    /// Whether the certificate is not valid yet.
     pub fn is_early(&self, now: SystemTime) -> bool {
         let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         i64::try_from(now.as_secs()).is_ok_and(|now| now < self.not_before)
     }
 
-    /// Its expiry in RFC 3339.
+    /// Returns the expiry time in RFC 3339 format.
     pub fn end(&self) -> String {
         Timestamp::from_second(self.not_after)
-            .map_or_else(|_| "an unknown day".to_owned(), |end| end.to_string())
+            .map_or_else(|_| "an unknown date".to_owned(), |end| end.to_string())
     }
 }
 
-/// Role, place, subject and serial number.
+/// Formats the role, location, subject and serial number.
 impl fmt::Display for ExpiringCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

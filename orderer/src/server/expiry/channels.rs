@@ -7,7 +7,7 @@ use rustls::pki_types::pem::PemObject as _;
 use super::certificate::{ExpiringCertificate, Role};
 use crate::multichannel::{ChainSupport, Manager};
 
-/// Those of all channels with a readable config, without duplicates.
+/// Returns the consenter certificates of all channels with a readable config, without duplicates.
 pub fn consenters(manager: &Manager) -> Vec<ExpiringCertificate> {
     let mut all = Vec::new();
     for channel in manager.channels().values() {

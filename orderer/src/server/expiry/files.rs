@@ -1,5 +1,5 @@
-//! Certificates in the settings, and those in use in their place. Unreadable files are left out: they are reported
-//! where they are used.
+//! Certificates named in the settings, and replaced ones that are still in use. Unreadable files are skipped: the code
+//! that uses them reports the error.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::config::{Config, ServerTls};
 use crate::tls::OwnPairs;
 use crate::tls::files::certificates;
 
-/// Folders of an MSP with authorities.
+/// MSP folders that contain CA certificates.
 const AUTHORITY_FOLDERS: [&str; 4] = [
     "cacerts",
     "intermediatecerts",
@@ -29,7 +29,7 @@ pub fn own(config: &Config) -> Vec<ExpiringCertificate> {
     own
 }
 
-/// The same, with authorities and administrators, without duplicates.
+/// Returns this node's own, CA and administrator certificates, without duplicates.
 pub fn all(config: &Config) -> Vec<ExpiringCertificate> {
     let mut all = own(config);
     let msp = &config.general.local_msp_dir;
@@ -50,7 +50,7 @@ pub fn all(config: &Config) -> Vec<ExpiringCertificate> {
     all
 }
 
-/// Certificates in use whose file has another one by now, which waits for the next start.
+/// Returns certificates that remain in use until the next restart although their file was replaced.
 pub(super) fn outlived(shown: &OwnPairs) -> Vec<ExpiringCertificate> {
     let listener = if shown.cluster.is_some() {
         "cluster"

@@ -1,4 +1,4 @@
-//! Warns of certificates that expire soon, among those that this node depends on (`docs/spec/behaviour.md` §6.3).
+//! Warns when a certificate that this node depends on is about to expire (`docs/spec/behaviour.md` §6.3).
 //!
 //! ```text
 //! settings ──> files: own certificates, authorities, administrators ─┐
@@ -6,17 +6,17 @@
 //! channels ──> configs in force: certificates of the consenters ─────┘
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`certificate`] | a certificate with its use and dates |
-//! | [`files`] | those in the settings |
-//! | [`channels`] | those of the consenters in the channels' configs |
+//! | [`files`] | certificates named in the settings |
+//! | [`channels`] | consenter certificates in the channel configs |
 //! | [`warnings`] | which warnings are due; pure |
 //!
-//! The start logs the expiry of the node's own certificates. Warnings begin when
-//! `General.Cluster.CertExpirationWarningThreshold` is left, and come once a day, also after the expiry.
+//! The expiry dates of the node's own certificates are logged at startup. Warnings begin
+//! `General.Cluster.CertExpirationWarningThreshold` before expiry and repeat daily, even after expiry.
 //!
-//! Not here: certificates of peers (`cluster`) and of clients (`processor`, `deliver`).
+//! Certificates of peers (`cluster`) and clients (`processor`, `deliver`) are checked elsewhere.
 
 pub mod certificate;
 pub mod channels;
@@ -38,8 +38,8 @@ use warnings::ExpiryWarnings;
 /// How often the dates are checked: often enough to notice a certificate that was installed an hour before its expiry.
 const POLL_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Logs the dates of this node's own certificates, and warns of those that expire soon until its channels are dropped.
-/// `shown` are those in use. Must be called within a `tokio` runtime.
+/// Logs the expiry dates of this node's certificates, and warns about upcoming expiry until the channels are dropped.
+/// `shown` holds the key pairs in use. Must be called within a `tokio` runtime.
 pub fn start(config: &Config, manager: &Arc<Manager>, shown: OwnPairs) {
     let mut task = ExpiryTask {
         config: config.clone(),
@@ -50,15 +50,15 @@ pub fn start(config: &Config, manager: &Arc<Manager>, shown: OwnPairs) {
     for own in files::own(config) {
         tracing::info!(target: LOGGER, "The {own} expires on {}", own.end());
     }
-    task.look();
+    task.check();
     Task::permanent("certificate expiry").spawn(async move {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             // Reads files.
-            let looked = tokio::task::spawn_blocking(move || task.look().then_some(task)).await;
-            match looked {
+            let checked = tokio::task::spawn_blocking(move || task.check().then_some(task)).await;
+            match checked {
                 Ok(Some(again)) => task = again,
-                // The node, or the runtime, ends.
+                // The node or the runtime is shutting down.
                 Ok(None) | Err(_) => return,
             }
         }
@@ -68,14 +68,14 @@ pub fn start(config: &Config, manager: &Arc<Manager>, shown: OwnPairs) {
 struct ExpiryTask {
     config: Config,
     shown: OwnPairs,
-    /// Weak: the end of the node waits until the Manager is dropped.
+    /// A weak reference, because shutdown waits until the `Manager` is dropped.
     manager: Weak<Manager>,
     warnings: ExpiryWarnings,
 }
 
 impl ExpiryTask {
     /// False once the channels are dropped.
-    fn look(&mut self) -> bool {
+    fn check(&mut self) -> bool {
         let Some(manager) = self.manager.upgrade() else {
             return false;
         };

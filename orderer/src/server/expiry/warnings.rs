@@ -1,15 +1,15 @@
-//! Decides which certificates to warn of now. Pure.
+//! Decides which expiry warnings are due. Pure.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use super::certificate::ExpiringCertificate;
 
-/// Shortest time between two warnings of the same certificate.
+/// Minimum interval between warnings for the same certificate.
 const REPEAT_INTERVAL: Duration = Duration::from_hours(24);
 const DAY_SECONDS: u64 = 86_400;
 
-/// When each certificate was warned of.
+/// Tracks the time of the last warning for each certificate.
 #[derive(Debug)]
 pub struct ExpiryWarnings {
     /// Remaining validity at which warnings begin.
@@ -18,7 +18,7 @@ pub struct ExpiryWarnings {
 }
 
 impl ExpiryWarnings {
-    /// Warns once `threshold` is left.
+    /// Starts warning when the remaining validity reaches `threshold`.
     pub fn new(threshold: Duration) -> Self {
         Self {
             threshold,
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_warning_comes_at_the_threshold_then_daily_and_also_after_the_end() {
+    fn warning_starts_at_threshold_and_repeats_daily_past_expiry() {
         let (mut watch, all) = (ExpiryWarnings::new(Duration::from_hours(168)), [certificate("a")]);
         let warned: Vec<(u64, String)> = (500..1060)
             .flat_map(|hour| {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_certificate_is_warned_of_anew_and_a_good_one_not_at_all() {
+    fn renewed_certificate_warns_again_only_if_expiring() {
         let mut watch = ExpiryWarnings::new(Duration::from_hours(168));
         assert_eq!(watch.due(&[certificate("a")], at(900)).len(), 1);
         assert_eq!(
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_not_valid_yet_is_told() {
+    fn not_yet_valid_certificate_is_reported() {
         let mut watch = ExpiryWarnings::new(Duration::from_hours(1));
         let told = watch.due(&[certificate("a")], at(99));
         assert!(told[0].ends_with("is not valid yet"), "{told:?}");

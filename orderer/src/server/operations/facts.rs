@@ -1,7 +1,7 @@
-//! Gathers the facts that readiness is judged by: folders, certificates, channels.
+//! Gathers the inputs of the readiness check: folders, certificates and channels.
 //!
-//! Files are read for each request, as the next reload or start will find them. If the node still uses a certificate
-//! that its file no longer has, that one counts.
+//! Files are read on each request, to see them as the next reload or restart will. If the node still uses a certificate
+//! whose file was replaced, the certificate in use is reported.
 
 use std::collections::HashSet;
 use std::fs;
@@ -23,16 +23,16 @@ use crate::server::key_rotation::new_key_files;
 use crate::tls::{OwnPair, OwnPairs, TlsError, files};
 
 const DAY_SECONDS: i64 = 24 * 3600;
-/// Warn below this free space,
+/// Free space below this threshold causes a warning.
 const FREE_BYTES_FEW: u64 = 1024 * 1024 * 1024;
-/// or below this many times what the guard requires.
+/// Free space below this multiple of the disk guard's threshold also causes a warning.
 const GUARD_TIMES: u64 = 2;
 
-/// Where a node is in its life, with its Manager while it serves.
+/// The node's lifecycle state, with its `Manager` while serving.
 #[derive(Clone, Debug)]
 pub(super) enum NodeState {
     Starting,
-    /// Weak: the end of the node waits until the Manager is dropped.
+    /// A weak reference, because shutdown waits until the `Manager` is dropped.
     Serving(Weak<Manager>),
     Stopping,
 }
@@ -42,11 +42,11 @@ pub(super) enum NodeState {
 struct NamedCertificate {
     setting: &'static str,
     file: PathBuf,
-    /// Selects it from those in use, if other orderers see it.
+    /// Selects the matching key pair in use, if it is presented to other orderers.
     shown: fn(&OwnPairs) -> Option<&Arc<OwnPair>>,
 }
 
-/// Where the facts are read from.
+/// The data sources of the readiness check.
 #[derive(Debug)]
 pub(super) struct FactsSource {
     folders: Vec<(&'static str, PathBuf)>,
@@ -105,7 +105,7 @@ impl FactsSource {
         let _ = self.shown.set(own);
     }
 
-    /// Gathers the facts. Blocks on the disk.
+    /// Gathers the facts. Performs blocking I/O.
     pub(super) fn facts(&self, node: &NodeState) -> Facts {
         let mut unreadable = Vec::new();
         let manager = match node {
@@ -119,7 +119,7 @@ impl FactsSource {
         };
         Facts {
             stage,
-            // The start creates the folders.
+            // The folders are created during startup.
             disks: if stage == Stage::Starting {
                 Vec::new()
             } else {
@@ -140,7 +140,7 @@ impl FactsSource {
         }
     }
 
-    /// Notes which channels lack blocks, as long as the node serves.
+    /// Records which channels are missing blocks, while the node is serving.
     pub(super) fn note_lags(&self, node: &NodeState) {
         if let NodeState::Serving(manager) = node
             && let Some(manager) = manager.upgrade()
@@ -155,7 +155,7 @@ impl FactsSource {
         channels
     }
 
-    /// Each file system once, for its first folder.
+    /// Lists each file system once, under its first folder.
     fn disks(&self, unreadable: &mut Vec<String>) -> Vec<Disk> {
         let mut seen = HashSet::new();
         let mut disks = Vec::new();
@@ -192,7 +192,7 @@ impl FactsSource {
         let now = SystemTime::now();
         let mut found = Vec::new();
         for (setting, file, shown) in signing.chain(named) {
-            // Read in any case: the next start needs it.
+            // Always read the file, because the next start needs it.
             let leaf = first_of(file).map(|leaf| shown.map_or(leaf, |pair| pair.certificate()));
             match leaf.and_then(|leaf| certificate(setting, file, &leaf, now)) {
                 Ok(certificate) => found.push(certificate),
@@ -219,7 +219,7 @@ fn no_room(manager: &Manager) -> Option<String> {
 fn channels(manager: &Arc<Manager>) -> Vec<ChannelFacts> {
     let participation = Participation(Arc::clone(manager));
     let names = participation.channels();
-    // A channel may be removed meanwhile.
+    // A channel may be removed concurrently.
     let facts = names.iter().filter_map(|name| {
         let channel = manager.get(name.as_str())?;
         let view = channel.view();
@@ -248,12 +248,12 @@ fn behind(role: &ChannelRole) -> u64 {
     }
 }
 
-/// As [`local_msp`](crate::server::local_msp) selects it.
+/// Selects the same file as [`local_msp`](crate::server::local_msp).
 fn first_file(folder: &Path) -> io::Result<PathBuf> {
     let entries = fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
     let files = entries.into_iter().map(|entry| entry.path());
     let first = files.filter(|path| path.is_file()).min();
-    first.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it has no files"))
+    first.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the folder is empty"))
 }
 
 /// The first certificate of `file`.
@@ -265,11 +265,11 @@ fn first_of(file: &Path) -> Result<CertificateDer<'static>, TlsError> {
 fn unusable(file: &Path) -> TlsError {
     TlsError::Broken {
         file: file.to_owned(),
-        what: "it has no X.509 certificate".to_owned(),
+        what: "the file contains no X.509 certificate".to_owned(),
     }
 }
 
-/// Describes `leaf`, which is in `file` or was.
+/// Describes `leaf`, which was loaded from `file`.
 fn certificate(
     purpose: &'static str,
     file: &Path,
@@ -300,7 +300,7 @@ mod tests {
     use crate::tls::testing::{Authority, Files};
 
     #[test]
-    fn a_certificate_file_is_read_with_its_end() {
+    fn certificate_file_is_read_with_its_expiry() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("server.crt");
         let pair = Authority::new("ca").issue_between("o1", 2020, 2030);
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_in_use_counts_and_not_the_one_that_waits_in_its_file() {
+    fn certificate_in_use_takes_precedence_over_pending_file() {
         let authority = Authority::new("ca");
         let files = Files::new(&authority.issue_between("old", 2020, 2050));
         let text = format!(
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_none_is_named() {
+    fn invalid_certificate_file_is_named() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("server.crt");
         let error = first_of(&file).unwrap_err().to_string();

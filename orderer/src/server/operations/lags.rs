@@ -1,5 +1,5 @@
-//! How long channels have lacked blocks without getting any. A block that others have and this node does not have yet is no
-//! lag: only time tells them apart.
+//! Tracks how long channels have been behind without receiving a block. Being briefly behind is normal; only the
+//! duration distinguishes a stall.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -20,7 +20,8 @@ struct Lag {
 }
 
 impl Lags {
-    /// Compares the channels with how they were before, and notes in each how long it has got no block that it lacks.
+    /// Compares the channels with their previous state, and records how long each has been behind without receiving a
+    /// block.
     pub(super) fn update(&self, channels: &mut [ChannelFacts], now: Instant) {
         let mut lags = self.0.lock();
         let mut lagging = HashMap::new();
@@ -43,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lag_lasts_as_long_as_no_block_comes() {
+    fn lag_lasts_until_a_block_arrives() {
         let (lags, begin) = (Lags::default(), Instant::now());
         let stalled = |behind, height, seconds| {
             let mut facts = member(Some(2), &[1, 2, 3], None);

@@ -1,18 +1,19 @@
-//! The operations listener (`docs/spec/behaviour.md` §9, `docs/operating/operations.md`). The crate `http-server` has the
-//! listener and its routes; the answers of the node are here.
+//! The operations listener (`docs/spec/behaviour.md` §9, `docs/operating/operations.md`). The `http-server` crate
+//! provides the listener and routes; this module provides the node's responses.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `readyz` | query and answer of `/readyz` |
-//! | [`readiness`] | judges the facts; pure |
+//! | `readyz` | the query and response of `/readyz` |
+//! | [`readiness`] | evaluates the facts; pure |
 //! | `facts` | gathers the facts: folders, certificates and channels |
 //! | `lags` | how long channels have lacked blocks |
-//! | `reply` | the answer as JSON |
-//! | [`version`] | version and commit of this program |
+//! | `reply` | the JSON response |
+//! | [`version`] | version and commit of this binary |
 //!
-//! The listener opens before the channels and closes last. `/healthz` reports what only a restart repairs: a runtime that
-//! hangs, a failed background task, and a failed raft log whose disk works again. A quarantined channel, a full disk, a lost
-//! quorum and an expired certificate are none of that: a restart would not help, and would stop the other channels.
+//! The listener opens before the channels and closes last. `/healthz` reports only failures that a restart fixes: a
+//! hung runtime, a failed background task, and a failed Raft log whose disk works again. It does not report a
+//! quarantined channel, a full disk, a lost quorum or an expired certificate: a restart would not help, and would
+//! interrupt the other channels.
 
 mod facts;
 mod lags;
@@ -38,7 +39,7 @@ use readyz::NodeProgram;
 pub use http_server::operations::Loggers;
 
 const LISTENER: &str = "operations";
-/// How often the channels are looked at without a request. A lag is known from the first look on.
+/// Interval of the background lag check. A lag is measured from the first check that detects it.
 const LAG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -69,12 +70,13 @@ impl Operations {
         self.listener.address()
     }
 
-    /// Lets `/metrics` answer with what `exposition` renders; without it, with 404. The first call counts.
+    /// Serves the output of `exposition` at `/metrics`, which returns 404 until then. Only the first call has an
+    /// effect.
     pub fn expose(&self, exposition: Exposition) {
         self.listener.expose(exposition);
     }
 
-    /// Notes that `node` serves. The first call counts. Must be called within the node's runtime.
+    /// Marks `node` as serving. Only the first call has an effect. Must be called within the node's runtime.
     pub fn serving(&self, node: &Node) {
         let health = self.listener.health();
         health.watch_component("raft log", node.raft_log_needs_restart());
@@ -83,18 +85,18 @@ impl Operations {
         Task::permanent("lag monitor").spawn(watch_lags(Arc::downgrade(&self.node)));
     }
 
-    /// Notes that the node is stopping, because of `failure` or a signal.
+    /// Marks the node as stopping, because of `failure` or a signal.
     pub fn stopping(&self, failure: Option<&TaskFailure>) {
         self.listener.stopping(failure);
         *self.node.state.write() = NodeState::Stopping;
     }
 
-    /// Its TLS, which can be reloaded.
+    /// Returns the listener's reloadable TLS acceptor.
     pub fn acceptor(&self) -> &Acceptor {
         self.listener.acceptor()
     }
 
-    /// Closes the listener, within a bound.
+    /// Closes the listener in bounded time.
     pub fn stop(self) {
         self.listener.stop();
     }
@@ -110,7 +112,7 @@ async fn watch_lags(node: Weak<NodeProgram>) {
             let state = node.state.read().clone();
             node.source.note_lags(&state);
         });
-        let _ = looking.await; // after a panic, the next look may do better
+        let _ = looking.await; // after a panic, the next check may succeed
     }
 }
 

@@ -1,4 +1,4 @@
-//! The answer of `/readyz`, short and verbose.
+//! The short and verbose responses of `/readyz`.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ struct VerboseJson<'a> {
 struct ChannelJson<'a> {
     ready: bool,
     behind: u64,
-    /// Since the last block came, or the channel was opened.
+    /// Seconds since the last block arrived or the channel was opened.
     seconds_since_block: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     newest_hash: Option<String>,
@@ -52,7 +52,7 @@ struct ChannelJson<'a> {
     reasons: &'a [Reason],
 }
 
-/// The answer; `verbose` includes all facts.
+/// Builds the response; `verbose` includes all facts.
 pub(super) fn readiness(report: &Report, verdict: Verdict, verbose: bool) -> Response {
     let (code, status) = (verdict.status(), verdict.word(report));
     if !verbose {
@@ -79,7 +79,7 @@ pub(super) fn readiness(report: &Report, verdict: Verdict, verbose: bool) -> Res
 pub(super) enum Verdict {
     Ready,
     NotReady,
-    /// A requested channel is not here.
+    /// A requested channel does not exist on this node.
     NoSuchChannel,
 }
 

@@ -4,14 +4,14 @@ use serde_json::json;
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The commit: the variable `ORDAIN_COMMIT` of the build, or else what `build.rs` found.
+/// The commit: `ORDAIN_COMMIT` at build time, or else the one detected by `build.rs`.
 pub const COMMIT: &str = match option_env!("ORDAIN_COMMIT") {
     Some(commit) => commit,
     None => "development build",
 };
 
-/// The output of `orderer version`: the lines of the reference with the values of this program
-/// (`docs/spec/behaviour.md` §10.3), then our own.
+/// Returns the output of `orderer version`: Fabric's lines with this binary's values (`docs/spec/behaviour.md` §10.3),
+/// followed by Ordain's own lines.
 pub fn text() -> String {
     format!(
         "orderer:\n Version: {VERSION}\n Commit SHA: {COMMIT}\n Go version: none (written in Rust)\n OS/Arch: {}/{}\n \
@@ -22,7 +22,8 @@ pub fn text() -> String {
     )
 }
 
-/// The same as a JSON object on one line. `/version` uses the names `Version` and `CommitSHA` too.
+/// Returns the version information as a single-line JSON object. `/version` also uses the names `Version` and
+/// `CommitSHA`.
 pub fn json() -> String {
     let printed = json!({
         "Version": VERSION,
@@ -34,8 +35,8 @@ pub fn json() -> String {
     format!("{printed}\n")
 }
 
-/// The instruction set that verifies Ed25519 signatures, chosen as `curve25519-dalek` does: the best that the build and
-/// this processor have.
+/// Returns the instruction set used to verify Ed25519 signatures. Like `curve25519-dalek`, picks the best that both the
+/// build and the CPU support.
 fn ed25519() -> &'static str {
     #[cfg(target_arch = "x86_64")]
     {
@@ -53,7 +54,7 @@ fn ed25519() -> &'static str {
     "portable"
 }
 
-/// The reference's name of the architecture.
+/// Returns Fabric's name for the architecture.
 fn architecture(rust: &str) -> &str {
     match rust {
         "x86_64" => "amd64",

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! Go routines report: 61 tasks on 2 threads, 0 waiting to run
-//!     threads: id, state, processor time, name, where it waits
+//!     threads: id, state, CPU time, name, wait location
 //!       4711 S      1.204 s tokio-runtime-worker (epoll_wait)
 //!     listeners, open calls, channels ...
 //! ```
 //!
-//! Tools look for the first words (`docs/spec/dropin.md` §1). Threads are logged before the node is asked about itself, and
-//! by a thread of its own: so a node that hangs still shows where.
+//! Tools search for the first words (`docs/spec/dropin.md` §1). A dedicated thread logs the threads before it queries
+//! the node, so the report still shows where a hung node is stuck.
 
 pub mod threads;
 
@@ -20,7 +20,7 @@ use crate::server::running_node::RunningNode;
 
 const LOGGER: &str = "orderer.common.server.diag";
 
-/// Logs the report; without a node, that of the process alone.
+/// Logs the report. Without a node, only the process is described.
 pub(super) fn write(node: Option<(&RunningNode, &Handle)>) {
     let tasks = match node {
         Some((_, runtime)) => of_runtime(runtime),
@@ -28,7 +28,7 @@ pub(super) fn write(node: Option<(&RunningNode, &Handle)>) {
     };
     tracing::info!(target: LOGGER, "Go routines report: {tasks}\n{}", of_threads());
     if let Some((node, _)) = node {
-        tracing::info!(target: LOGGER, "What the node is doing:\n{}", node.describe());
+        tracing::info!(target: LOGGER, "Node activity:\n{}", node.describe());
     }
 }
 
@@ -45,10 +45,10 @@ fn of_runtime(runtime: &Handle) -> String {
 fn of_threads() -> String {
     let threads = match threads::all() {
         Ok(threads) => threads,
-        Err(error) => return format!("threads are not known: {error}"),
+        Err(error) => return format!("cannot list the threads: {error}"),
     };
     let mut text = format!(
-        "{} threads: id, state, processor time, name, where it waits",
+        "{} threads: id, state, CPU time, name, wait location",
         threads.len()
     );
     for thread in threads {

@@ -10,25 +10,25 @@ use std::time::Duration;
 pub struct Thread {
     /// The kernel's id.
     pub id: u32,
-    /// Its name, cut to 15 characters by the kernel.
+    /// The thread name, truncated to 15 characters by the kernel.
     pub name: String,
-    /// `R` runs, `S` waits, `D` waits for the disk; see `proc(5)`.
+    /// `R` running, `S` sleeping, `D` waiting for the disk; see `proc(5)`.
     pub state: char,
-    /// Processor time so far; none if the kernel does not count it.
+    /// CPU time so far, or `None` if the kernel does not track it.
     pub on_processor: Option<Duration>,
     /// The kernel functions that it waits in, the innermost first. Without privileges, as in many containers, only the
     /// innermost one or none.
     pub waits_in: Vec<String>,
 }
 
-/// All of them, by number.
+/// Returns all threads, sorted by id.
 ///
 /// # Errors
-/// There is no `/proc`.
+/// Returns an error if `/proc` is unavailable.
 pub fn all() -> io::Result<Vec<Thread>> {
     let mut threads = Vec::new();
     for task in fs::read_dir("/proc/self/task")? {
-        // A thread may end meanwhile.
+        // A thread may exit concurrently.
         threads.extend(read(&task?.path()));
     }
     threads.sort_by_key(|thread| thread.id);
@@ -55,14 +55,14 @@ fn read(task: &Path) -> Option<Thread> {
     })
 }
 
-/// `1234 (name) S ...`; a name may have anything in it.
+/// Parses `1234 (name) S ...`. The name may contain any character.
 fn stat(line: &str) -> Option<(u32, String, char)> {
     let (id, rest) = line.split_once(" (")?;
     let (name, rest) = rest.rsplit_once(") ")?;
     Some((id.parse().ok()?, name.to_owned(), rest.chars().next()?))
 }
 
-/// Nanoseconds on a processor, nanoseconds waited for one, turns.
+/// The fields are CPU time in nanoseconds, run queue wait in nanoseconds, and the number of time slices.
 fn on_processor(line: &str) -> Option<Duration> {
     let nanos = line.split_whitespace().next()?;
     Some(Duration::from_nanos(nanos.parse().ok()?))
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_the_kernel_are_read() {
+    fn proc_lines_are_parsed() {
         assert_eq!(stat("12 (a) b) S 1 2"), Some((12, "a) b".to_owned(), 'S')));
         assert_eq!(stat("12"), None);
         assert_eq!(
@@ -120,11 +120,11 @@ mod tests {
                 begun.send(()).unwrap();
                 wait.recv()
             });
-        // It names itself before it does anything else.
+        // The thread sets its name before it does anything else.
         up.recv().unwrap();
         let found = all().unwrap();
         let waiting = found.iter().find(|thread| thread.name == "a waiting one");
-        let shown = waiting.expect("it is there").to_string();
+        let shown = waiting.expect("the thread is listed").to_string();
         assert!(shown.contains(" a waiting one"), "{shown}");
         drop(wake);
         thread.unwrap().join().unwrap().unwrap_err();

@@ -14,7 +14,7 @@ use tonic_health::pb::health_client::HealthClient;
 use super::*;
 use crate::testing::{self, Genesis};
 
-/// A node with plain listeners on ports of the system's choice, and a solo channel `ch`.
+/// A node with plaintext listeners on ephemeral ports, and a solo channel `ch`.
 struct World {
     folder: tempfile::TempDir,
     node: Node,
@@ -69,7 +69,7 @@ Admin: {{ListenAddress: 127.0.0.1:0}}
         folder.join("data").display()
     );
     let mut config = Config::parse(&PathBuf::from("/etc/orderer.yaml"), &text, &BTreeMap::new()).unwrap();
-    // In the file 0 stands for the default.
+    // In the config file, 0 selects the default port.
     config.general.listen.port = 0;
     config
 }
@@ -86,7 +86,7 @@ fn entries(blocks: &[protos::SealedBlock]) -> Vec<Bytes> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_acknowledged_is_delivered_in_order() {
+async fn acknowledged_envelopes_are_delivered_in_order() {
     let world = World::start("").await;
     let sent = messages(300);
     for level in [Acknowledge::Accepted, Acknowledge::Committed] {
@@ -108,7 +108,7 @@ async fn what_is_acknowledged_is_delivered_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_reaches_a_client_that_goes_on_sending() {
+async fn rejection_reaches_a_client_that_keeps_sending() {
     let world = World::start("").await;
     let mut envelopes = messages(2000);
     envelopes[700] = testing::message(&testing::client(), "nowhere", "x");
@@ -138,7 +138,7 @@ async fn a_message_above_the_limit_is_resource_exhausted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_health_service_says_serving() {
+async fn health_service_reports_serving() {
     let world = World::start("").await;
     let uri = format!("http://{}", world.node.grpc_address());
     let channel = tonic::transport::Endpoint::from_shared(uri)
@@ -163,7 +163,7 @@ async fn the_health_service_says_serving() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopping_writes_what_was_accepted_and_ends_streams_in_time() {
+async fn shutdown_writes_accepted_envelopes_and_closes_streams() {
     let mut genesis = Genesis::solo("slow");
     genesis.timeout = "1h";
     let world = World::start("").await;

@@ -107,7 +107,7 @@ fn a_raft_log_or_a_data_folder_of_a_reference_orderer_is_told_in_the_words_of_th
     for (file, words) in [
         (
             "wal/ch1/0000000000000000-0000000000000000.wal",
-            "is part of a raft log of the reference",
+            "is part of a Fabric Raft log",
         ),
         ("data/index/CURRENT", "is a Fabric data folder"),
     ] {
@@ -324,7 +324,7 @@ fn a_private_key_that_others_can_read_is_warned_of() {
     let world = World::good("");
     let key = world.path().join("server.key");
     fs::copy(node_folder().join("tls/server.key"), &key).expect("copied");
-    let text = format!("the private key {} can be read by others", key.display());
+    let text = format!("the private key {} is readable by other users", key.display());
     for (mode, warned) in [(0o600, false), (0o640, true), (0o644, true)] {
         fs::set_permissions(&key, fs::Permissions::from_mode(mode)).expect("changed");
         let report = check(&Environment::from([

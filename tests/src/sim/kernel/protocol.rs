@@ -19,7 +19,7 @@ pub enum Input {
     Persisted(u64),
     BatchTimerFired(TimerToken),
     Halt,
-    /// No submission follows a halt any more.
+    /// Signals that no more submissions will follow the halt.
     AllSubmitted,
 }
 
@@ -40,7 +40,7 @@ pub trait Protocol: Sized + 'static {
     type Core;
     type Event: From<Input>;
     type Action;
-    /// Faults that only this protocol knows how to inject, such as data loss.
+    /// Protocol-specific faults, such as data loss.
     type Fault: Copy + Debug;
     /// Per-node state that survives a crash.
     type Node;

@@ -133,7 +133,7 @@ impl World<Raft> {
         self.resume_block_writer(run)
     }
 
-    /// Makes a config current, and returns the event that tells the core about it.
+    /// Applies a config, and returns the event that notifies the core.
     fn apply_config(&mut self, run: Run, number: BlockNumber, rules: Arc<Rules>) -> SimResult<Event> {
         let event = match core_config(&rules, self.certificate(run.node))? {
             Some(config) => Event::ConfigApplied { number, config },

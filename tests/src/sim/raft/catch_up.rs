@@ -100,7 +100,7 @@ impl World<Raft> {
         Ok(true)
     }
 
-    /// Shows the core the pulled blocks that it has not seen, and then the new tip.
+    /// Passes the pulled blocks that the core has not seen to it, followed by the new tip.
     fn finish_catch_up(&mut self, run: Run) -> SimResult {
         self.with_member(run, |member| member.state.catch_up = None);
         let first_unseen = self.member(run).and_then(|member| member.core.unseen_from());

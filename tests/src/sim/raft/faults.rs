@@ -15,7 +15,7 @@ use crate::sim::kernel::{Material, Run, SimLog, SimResult, World, violation};
 
 #[derive(Clone, Copy, Debug)]
 pub enum DataLoss {
-    /// A node loses the data that the seed's `Wipe` names.
+    /// A node loses the data selected by the seed's `Wipe`.
     Wipe,
     /// A node's disk is backed up, or replaced by its backup.
     RestoreDisk,
@@ -88,7 +88,7 @@ impl World<Raft> {
         if is_lost.map_err(violation)? {
             self.record_wipe(node, wipe);
             if wipe == Wipe::Log && identity.votes_from != 0 {
-                // A member that is still catching up may have an empty log, so it is like a wiped one (ADR 017).
+                // A member that is still catching up may have an empty log, so it is treated as wiped (ADR 017).
                 self.protocol.votes.lost_all(node, id);
             } else {
                 self.protocol.lost_logs.insert(node, id);

@@ -15,7 +15,7 @@ use super::{NODES, Raft};
 use crate::sim::kernel::material::address;
 use crate::sim::kernel::{Material, Micros, Process, SimResult, World};
 
-/// How often an operator requests a membership change, which may be refused or lost.
+/// Maximum number of attempts at a membership change, which may be refused or lost.
 const ATTEMPTS: u32 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ impl World<Raft> {
         }
     }
 
-    /// Requests the addition or removal of a node until it takes effect, and reverts it `revert_after` that.
+    /// Requests the addition or removal of a node until it takes effect, and reverts the change after `revert_after`.
     fn set_membership(
         &mut self,
         node: usize,

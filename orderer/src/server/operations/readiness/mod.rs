@@ -1,4 +1,4 @@
-//! Judges whether the node and its channels are ready, for `/readyz`.
+//! Evaluates whether the node and its channels are ready, for `/readyz`.
 //!
 //! A pure function of [`Facts`]. A *blocking* reason makes the node, or the channel, not ready; the others are warnings
 //! to act on before they block.
@@ -14,16 +14,16 @@ use serde::Serialize;
 use crate::api::admin::{ChannelInfo, ConsensusInfo, Relation, Status as ChannelStatus};
 use crate::multichannel::health::Health;
 
-/// A node that lacks more blocks than this is of no use to readers. Under load some are always on their way.
+/// A node that is further behind than this is not useful to readers. Under load, some blocks are always in flight.
 const BEHIND_MAX: u64 = 500;
 
 const DAY_SECONDS: i64 = 24 * 3600;
 
 #[derive(Clone, Debug)]
 pub struct Facts {
-    /// Where the node is in its life.
+    /// The node's lifecycle stage.
     pub stage: Stage,
-    /// The folders that it writes to, each file system once.
+    /// The folders that the node writes to, one per file system.
     pub disks: Vec<Disk>,
     /// Why intake is refused for lack of space.
     pub no_room: Option<String>,
@@ -40,7 +40,7 @@ pub struct Facts {
     pub channels: Vec<ChannelFacts>,
 }
 
-/// Where a node is in its life.
+/// The lifecycle stage of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Opening its channels.
@@ -52,11 +52,11 @@ pub enum Stage {
 /// A file system with data of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Disk {
-    /// What it is used for.
+    /// The purpose of the folder.
     #[serde(rename = "use")]
     pub purpose: &'static str,
     pub folder: PathBuf,
-    /// Bytes that this process may still write.
+    /// Bytes available to this process.
     pub free_bytes: u64,
     pub total_bytes: u64,
 }
@@ -64,16 +64,16 @@ pub struct Disk {
 /// A certificate of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Certificate {
-    /// Its setting.
+    /// The setting that configures the certificate.
     #[serde(rename = "use")]
     pub purpose: &'static str,
     pub file: PathBuf,
     pub subject: String,
-    /// Its expiry in RFC 3339.
+    /// Expiry time in RFC 3339 format.
     pub not_after: String,
-    /// Whole days until then; negative after it.
+    /// Whole days until expiry; negative afterwards.
     pub days_left: i64,
-    /// Seconds until then; negative after it.
+    /// Seconds until expiry; negative afterwards.
     #[serde(skip)]
     pub seconds_left: i64,
 }
@@ -86,9 +86,9 @@ pub struct ChannelFacts {
     pub health: Health,
     /// Blocks that others have, or the cluster has agreed on, and this node lacks.
     pub behind: u64,
-    /// How long it has got none of them.
+    /// How long the channel has been behind without receiving a block.
     pub stalled: Duration,
-    /// Time since the last block came, or since the channel was opened.
+    /// Time since the last block arrived, or since the channel was opened.
     pub since_block: Duration,
     /// Hash of the newest block's header, if it can be read.
     pub newest_hash: Option<Hash>,
@@ -98,7 +98,7 @@ pub struct ChannelFacts {
     pub damaged: Option<String>,
 }
 
-/// The judgement of a node.
+/// The readiness of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// Faults of the node as a whole.
@@ -108,7 +108,7 @@ pub struct Report {
     pub channels: Vec<ChannelReport>,
 }
 
-/// The judgement of a channel.
+/// The readiness of a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelReport {
     /// As in the admin API.
@@ -122,11 +122,11 @@ pub struct ChannelReport {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Reason {
-    /// For programs.
+    /// Machine-readable code.
     pub code: Code,
-    /// For operators.
+    /// Human-readable description.
     pub message: String,
-    /// False: a warning.
+    /// If false, this is only a warning.
     pub blocking: bool,
 }
 
@@ -136,11 +136,11 @@ pub struct Reason {
 pub enum Code {
     /// The channels are being opened.
     Starting,
-    /// The node, or the channel, stops.
+    /// The node or the channel is stopping.
     Stopping,
     /// The disk is full: writes wait.
     DiskFull,
-    /// The disk will be full.
+    /// The disk is almost full.
     DiskLow,
     /// The HSM does not sign: blocks wait.
     HsmFailing,
@@ -150,9 +150,9 @@ pub enum Code {
     NewKey,
     /// A file or folder that the next start needs cannot be read.
     Unreadable,
-    /// The disk does not answer.
+    /// The disk is unresponsive.
     DiskHangs,
-    /// The requested channel is not here.
+    /// The requested channel does not exist on this node.
     NoSuchChannel,
     /// The channel is quarantined until the next start.
     Quarantined,
@@ -160,7 +160,7 @@ pub enum Code {
     Removing,
     /// The channel's blocks are being fetched for the first time.
     Onboarding,
-    /// Many blocks are missing, or none of them comes.
+    /// Many blocks are missing, or catch-up has stalled.
     Behind,
     /// A block cannot be read, and is not replaced yet.
     DamagedBlock,
@@ -168,7 +168,7 @@ pub enum Code {
     IdentityRefused,
     /// Blocks cannot be archived, or are not pruned for lack of another copy.
     RetentionStalled,
-    /// A consenter that only follows.
+    /// A consenter that is not voting.
     NotTakingPart,
     /// There is no leader, though a majority may be up.
     NoLeader,
@@ -176,7 +176,7 @@ pub enum Code {
     NoQuorum,
     /// The member does not order for another reason.
     NotOrdering,
-    /// The leader does not hear from some members.
+    /// Some members are not responding to the leader.
     MemberMissing,
 }
 
@@ -230,7 +230,7 @@ pub fn judge(facts: Facts) -> Report {
         .chain(facts.hsm_fault.map(|fault| {
             Reason::blocking(
                 Code::HsmFailing,
-                format!("blocks wait and intake is paused, since {fault}"),
+                format!("blocks are delayed and intake is paused because {fault}"),
             )
         }))
         .chain(
@@ -245,7 +245,7 @@ pub fn judge(facts: Facts) -> Report {
         .collect();
     Report {
         reasons,
-        channels: facts.channels.into_iter().map(judge_channel).collect(),
+        channels: facts.channels.into_iter().map(evaluate_channel).collect(),
         disks: facts.disks,
         certificates: facts.certificates,
     }
@@ -273,8 +273,8 @@ fn low(disk: &Disk, free_bytes_min: u64) -> Option<Reason> {
 
 fn new_key(file: &Path) -> Reason {
     let text = format!(
-        "{} has a new key. The node uses the old one until it is restarted; it then only follows the channels whose configs lack \
-         the new one; next: ordain config rotate",
+        "{} has a new key. The node uses the old key until it is restarted, and then cannot vote on channels \
+         whose configs lack the new key; next: ordain config rotate",
         file.display()
     );
     Reason::warning(Code::NewKey, text)
@@ -304,7 +304,7 @@ fn is_same(one: &Certificate, other: &Certificate) -> bool {
     key(one) == key(other)
 }
 
-/// `settings` are those that name the certificate.
+/// `settings` lists the settings that refer to the certificate.
 fn expiry(certificate: &Certificate, settings: &str, warning_time: Duration) -> Option<Reason> {
     let Certificate {
         file,
@@ -327,7 +327,7 @@ fn expiry(certificate: &Certificate, settings: &str, warning_time: Duration) -> 
     })
 }
 
-fn judge_channel(facts: ChannelFacts) -> ChannelReport {
+fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
     let ChannelFacts {
         info,
         health,
@@ -339,30 +339,30 @@ fn judge_channel(facts: ChannelFacts) -> ChannelReport {
         damaged,
     } = facts;
     let mut reasons = match health {
-        Health::Starting => vec![Reason::blocking(Code::Starting, "it is being opened")],
+        Health::Starting => vec![Reason::blocking(Code::Starting, "the channel is being opened")],
         Health::Running => running(&info),
         Health::Following { reason } => following(&info, reason).into_iter().collect(),
-        Health::Stopped => vec![Reason::blocking(Code::Stopping, "it is stopped")],
-        Health::Removing => vec![Reason::blocking(Code::Removing, "it is being removed")],
+        Health::Stopped => vec![Reason::blocking(Code::Stopping, "the channel is stopped")],
+        Health::Removing => vec![Reason::blocking(Code::Removing, "the channel is being removed")],
         Health::HalfRemoved(reason) => {
-            let text = format!("its removal did not finish: {reason}");
+            let text = format!("channel removal did not finish: {reason}");
             vec![Reason::blocking(Code::Removing, text)]
         }
         Health::Quarantined(reason) => vec![Reason::blocking(Code::Quarantined, reason)],
     };
-    let is_told = reasons.iter().any(|reason: &Reason| reason.blocking);
+    let is_reported = reasons.iter().any(|reason: &Reason| reason.blocking);
     let many = || {
-        let text = format!("{behind} blocks are missing here that other nodes have");
+        let text = format!("this node is {behind} blocks behind other nodes");
         (behind > BEHIND_MAX).then_some(text)
     };
     let missing = stalled(behind, stalled_for).or_else(many);
     reasons.extend(
         missing
-            .filter(|_| !is_told)
+            .filter(|_| !is_reported)
             .map(|text| Reason::blocking(Code::Behind, text)),
     );
     reasons.extend(identity_refusal.map(|text| Reason::blocking(Code::IdentityRefused, text)));
-    // It still orders, and serves all other blocks.
+    // The channel still orders, and serves all other blocks.
     reasons.extend(damaged.map(|text| Reason::warning(Code::DamagedBlock, text)));
     let stalled = info
         .retention
@@ -392,7 +392,7 @@ fn following(info: &ChannelInfo, reason: Option<String>) -> Option<Reason> {
 }
 
 fn running(info: &ChannelInfo) -> Vec<Reason> {
-    // An active one may name a fault of its blocks, which is judged by itself.
+    // An active channel's reason may describe a problem with its blocks, which is evaluated separately.
     if let Some(reason) = info
         .reason
         .as_ref()
@@ -401,7 +401,7 @@ fn running(info: &ChannelInfo) -> Vec<Reason> {
         return vec![Reason::blocking(Code::NotOrdering, reason.as_str())];
     }
     let consensus = info.consensus.as_ref();
-    // A channel that is ordered by this node alone has none.
+    // A channel that this node orders alone has no consensus info.
     let Some(consensus) = consensus.filter(|_| info.relation == Relation::Consenter) else {
         return Vec::new();
     };
@@ -428,7 +428,7 @@ fn leader(cluster: &ClusterStatus) -> Option<Reason> {
         }
         Some(leader) if leader == cluster.id && active < cluster.quorum => {
             let text = format!(
-                "this node leads, but only {active} of {members} consenters are responding, {} are needed",
+                "this node is the leader, but only {active} of {members} consenters are responding, {} are needed",
                 cluster.quorum
             );
             Some(Reason::blocking(Code::NoQuorum, text))
@@ -455,11 +455,11 @@ fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
     }
     let verb = if missing.len() == 1 { "does" } else { "do" };
     let outlook = match cluster.active.len().checked_sub(cluster.quorum) {
-        None => String::new(), // it has stopped, which is told by itself
+        None => String::new(), // the channel has stopped, which is reported separately
         Some(0) => "; if one more node fails, the channel stops".to_owned(),
         Some(spare) => format!("; {spare} more may fail before the channel stops"),
     };
-    // Members that collect signatures hear from each other, not only from the leader.
+    // Members that collect signatures communicate with each other, not only with the leader.
     let whom = if Requirements::for_type(&consensus.kind).signature_quorum {
         "this node"
     } else {

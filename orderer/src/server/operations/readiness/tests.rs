@@ -22,7 +22,7 @@ fn ids(numbers: &[u64]) -> Vec<ConsenterId> {
     numbers.iter().copied().map(ConsenterId).collect()
 }
 
-/// A member of three.
+/// Returns the facts of a member of a three-node channel.
 pub(in crate::server::operations) fn member(
     leader: Option<u64>,
     active: &[u64],
@@ -59,7 +59,7 @@ pub(in crate::server::operations) fn member(
 }
 
 fn told(facts: ChannelFacts) -> Vec<(Code, bool)> {
-    let reasons = judge_channel(facts).reasons;
+    let reasons = evaluate_channel(facts).reasons;
     reasons
         .iter()
         .map(|reason| (reason.code, reason.blocking))
@@ -104,13 +104,13 @@ fn a_member_is_ready_while_a_leader_has_a_quorum() {
 
 #[test]
 fn a_missing_member_is_named_with_how_many_more_may_fail() {
-    let report = judge_channel(member(Some(1), &[1, 3], None));
+    let report = evaluate_channel(member(Some(1), &[1, 3], None));
     assert!(report.is_ready());
     assert_eq!(
         report.reasons[0].message,
         "o2:7050 (member 2) does not answer the leader; if one more node fails, the channel stops"
     );
-    let report = judge_channel(member(Some(1), &[1], None));
+    let report = evaluate_channel(member(Some(1), &[1], None));
     assert_eq!(
         report.reasons[1].message,
         "o2:7050 (member 2), o3:7050 (member 3) do not answer the leader"
@@ -118,18 +118,18 @@ fn a_missing_member_is_named_with_how_many_more_may_fail() {
 }
 
 #[test]
-fn a_member_of_bft_names_those_that_it_does_not_hear_itself() {
+fn bft_member_names_peers_it_cannot_reach() {
     let mut facts = member(Some(2), &[1, 2], None);
     let consensus = facts.info.consensus.as_mut().unwrap();
     "BFT".clone_into(&mut consensus.kind);
     assert_eq!(
-        judge_channel(facts).reasons[0].message,
+        evaluate_channel(facts).reasons[0].message,
         "o3:7050 (member 3) does not answer this node; if one more node fails, the channel stops"
     );
 }
 
 #[test]
-fn a_channel_of_one_or_two_members_is_well_with_all_of_them() {
+fn one_or_two_member_channel_is_ready_with_all_active() {
     for numbers in [&[1][..], &[1, 2]] {
         let mut facts = member(Some(1), numbers, None);
         let consensus = facts.info.consensus.as_mut().unwrap();
@@ -140,7 +140,7 @@ fn a_channel_of_one_or_two_members_is_well_with_all_of_them() {
 }
 
 #[test]
-fn a_channel_that_is_not_ordered_here_says_why() {
+fn channel_not_ordered_here_reports_the_reason() {
     let consenter = || info(Relation::Consenter, ChannelStatus::Inactive);
     let follower = || info(Relation::Follower, ChannelStatus::Active);
     let following = |reason: Option<&str>| Health::Following {
@@ -202,7 +202,7 @@ fn a_member_that_lacks_many_blocks_is_not_ready() {
 }
 
 #[test]
-fn a_member_that_lacks_a_few_blocks_for_long_is_not_ready() {
+fn member_stalled_a_few_blocks_behind_is_not_ready() {
     for (behind, seconds, expected) in [
         (62, 59, vec![]),
         (0, 6000, vec![]),
@@ -253,7 +253,7 @@ fn node(stage: Stage) -> Facts {
 }
 
 #[test]
-fn a_node_that_serves_with_room_and_valid_certificates_is_ready_without_channels() {
+fn healthy_node_without_channels_is_ready() {
     let report = judge(node(Stage::Serving));
     assert!(report.node_is_ready());
     assert_eq!(report.reasons, []);
@@ -272,7 +272,7 @@ fn a_node_is_not_ready_before_and_after_it_serves() {
 }
 
 #[test]
-fn little_room_is_a_warning_and_none_blocks() {
+fn low_disk_space_warns_and_full_disk_blocks() {
     for (free, total, expected) in [
         (50 * GIB, 100 * GIB, vec![]),
         (GIB / 2, 2 * GIB, vec![(Code::DiskLow, false)]),
@@ -298,7 +298,7 @@ fn little_room_is_a_warning_and_none_blocks() {
 }
 
 #[test]
-fn a_certificate_that_several_listeners_share_is_warned_of_once() {
+fn shared_certificate_causes_one_warning() {
     let used_by = |purpose, file: &str| Certificate {
         purpose,
         file: file.into(),
@@ -332,7 +332,7 @@ fn a_certificate_that_several_listeners_share_is_warned_of_once() {
 }
 
 #[test]
-fn a_certificate_is_warned_of_before_its_end_and_blocks_after_it() {
+fn certificate_warns_before_expiry_and_blocks_after() {
     for (seconds_left, expected) in [
         (8 * DAY_SECONDS, None),
         (3 * DAY_SECONDS, Some((Code::CertificateExpires, false))),

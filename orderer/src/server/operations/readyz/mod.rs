@@ -1,4 +1,4 @@
-//! `/readyz`: query and answer.
+//! The query and response of `/readyz`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl Program for NodeProgram {
             if query.verbose && !is_known {
                 return empty(StatusCode::UNAUTHORIZED);
             }
-            let mut report = look(self).await;
+            let mut report = check_readiness(self).await;
             let verdict = query.ask(&mut report);
             reply::readiness(&report, verdict, query.verbose)
         }
@@ -61,16 +61,16 @@ struct ReadyzQuery {
 }
 
 /// Reads files and file systems, which may hang.
-async fn look(node: Arc<NodeProgram>) -> Report {
-    let looking = tokio::task::spawn_blocking(move || {
+async fn check_readiness(node: Arc<NodeProgram>) -> Report {
+    let check = tokio::task::spawn_blocking(move || {
         // The lock is not held while the disk is read.
         let state = node.state.read().clone();
         judge(node.source.facts(&state))
     });
-    match tokio::time::timeout(DISK_TIME_MAX, looking).await {
+    match tokio::time::timeout(DISK_TIME_MAX, check).await {
         Ok(Ok(report)) => report,
         Ok(Err(error)) => blocked(format!("the check failed: {error}")),
-        Err(_) => blocked(format!("the disk has not answered within {DISK_TIME_MAX:?}")),
+        Err(_) => blocked(format!("the disk did not respond within {DISK_TIME_MAX:?}")),
     }
 }
 
@@ -84,7 +84,7 @@ fn blocked(reason: String) -> Report {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("unknown parameter '{0}'; valid are channel=NAME, require=all, require=any and verbose")]
+#[error("unknown parameter '{0}'; expected channel=NAME, require=all, require=any or verbose")]
 struct UnknownParameter(String);
 
 impl ReadyzQuery {

@@ -6,7 +6,7 @@ use http_body_util::BodyExt as _;
 use super::*;
 use crate::config::Config;
 
-/// What a node that starts, in a folder where nothing is, answers to this query.
+/// Returns the response to this query from a starting node with no data folder.
 async fn asked(query: &str, is_known: bool) -> (u16, String) {
     let file = Path::new("/nowhere/orderer.yaml");
     let config = Config::parse(file, "FileLedger: {Location: data}\n", &BTreeMap::new()).unwrap();
@@ -21,7 +21,7 @@ async fn asked(query: &str, is_known: bool) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn a_node_that_starts_is_not_ready_and_tells_names_only_to_who_is_known() {
+async fn starting_node_is_not_ready_and_hides_names_from_strangers() {
     let (status, body) = asked("", false).await;
     assert_eq!(status, 503);
     assert!(body.starts_with(r#"{"status":"starting","time":"#), "{body}");
@@ -39,7 +39,7 @@ async fn a_node_that_starts_is_not_ready_and_tells_names_only_to_who_is_known() 
 }
 
 #[test]
-fn a_question_is_read_from_its_parameters() {
+fn query_is_parsed_from_its_parameters() {
     let query = ReadyzQuery::parse("channel=a&channel=b.c&require=any&verbose").unwrap();
     assert_eq!(
         query,
@@ -95,7 +95,7 @@ mod answers {
     }
 
     #[test]
-    fn all_channels_must_be_ready_or_those_asked_for_or_any() {
+    fn query_requires_all_selected_or_any_channels() {
         use Verdict::{NoSuchChannel, NotReady, Ready};
         let mixed = [("good", true), ("bad", false)];
         for (query, channels, verdict) in [
@@ -117,7 +117,7 @@ mod answers {
     }
 
     #[test]
-    fn a_node_that_is_not_ready_makes_no_channel_ready() {
+    fn unready_node_fails_despite_ready_channel() {
         let mut report = report(&[("good", true)]);
         let full = Reason::blocking(Code::DiskFull, "full");
         report.reasons.push(full);
