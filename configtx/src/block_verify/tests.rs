@@ -194,7 +194,7 @@ fn block_is_refused_only_above_64_signatures() {
     let verify = |count| {
         let mut block = block("ecdsa/blocksigs/bft-three.block");
         rewrite_slot(&mut block, |slot| {
-            slot.signatures.resize(count, slot.signatures[0].clone())
+            slot.signatures.resize(count, slot.signatures[0].clone());
         });
         verify_signatures(&block, &bundle)
             .map(drop)

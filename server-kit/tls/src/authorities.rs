@@ -84,9 +84,9 @@ impl Authorities {
         now: UnixTime,
     ) -> Result<(), Error> {
         let verifier = self.servers.as_ref().ok_or_else(unknown_issuer);
-        let verified = verifier
+        let result = verifier
             .and_then(|verifier| verifier.verify_server_cert(certificate, intermediates, name, &[], now));
-        let Err(refusal) = verified else {
+        let Err(refusal) = result else {
             return Ok(());
         };
         self.check_as_in_go(certificate, intermediates, Usage::ServerAuth, now, refusal)?;
@@ -101,9 +101,9 @@ impl Authorities {
         now: UnixTime,
     ) -> Result<(), Error> {
         let verifier = self.clients.as_ref().ok_or_else(unknown_issuer);
-        let verified =
+        let result =
             verifier.and_then(|verifier| verifier.verify_client_cert(certificate, intermediates, now));
-        let Err(refusal) = verified else {
+        let Err(refusal) = result else {
             return Ok(());
         };
         self.check_as_in_go(certificate, intermediates, Usage::ClientAuth, now, refusal)
@@ -124,7 +124,7 @@ impl Authorities {
     ) -> Result<(), Error> {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
         let intermediates = intermediates.iter().map(AsRef::as_ref);
-        let verified = self.as_in_go.check_shown(certificate, intermediates, usage, now);
+        let result = self.as_in_go.check_shown(certificate, intermediates, usage, now);
         verified.map_err(|reason| most_precise(refusal, reason))
     }
 }

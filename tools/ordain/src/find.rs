@@ -114,7 +114,7 @@ async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionI
         };
         match updated.await {
             Err(error @ (FillError::Silent | FillError::Deliver(DeliverError::Broken { .. }))) => {
-                errors.push(error.into())
+                errors.push(error.into());
             }
             outcome => return Ok(outcome?),
         }

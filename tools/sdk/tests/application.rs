@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::file;
-use fakeorderer::{CHANNEL, FakeOrderer, Faults};
+use fakeorderer::{FakeOrderer, Faults};
 use futures_util::future::join_all;
 use protos::SealedBlock;
 use sdk::{Client, Error, Options, Start};

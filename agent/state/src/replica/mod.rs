@@ -30,7 +30,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::account::ChannelTag;
-use crate::fold::state::Record;
 use crate::fold::{FoldError, Source as _, StateTx, Writes, try_sign};
 use crate::life::TaskGroup;
 use crate::modules::sums::{self, WrongSum};

@@ -7,7 +7,7 @@
 //! | 3 | records may contain fields added in version 3, and the state has a hash that must be updated with each write |
 
 use super::{Store, StoreError};
-use crate::fold::{Source as _, Writes};
+use crate::fold::Writes;
 use crate::modules::RulesVersion;
 
 /// The latest format that this program reads.

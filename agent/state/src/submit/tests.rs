@@ -12,6 +12,7 @@ use super::sending::EARLIER_MAX;
 use super::*;
 use crate::crash::disk::{Disk, Trouble};
 use crate::crash::open;
+use crate::fold::Source as _;
 use crate::modules::{Rules, asset};
 use crate::testing::{Chain, EURO, MATERIAL, client_of, key};
 use crate::wire::asset::{AssetMessage, Issue, asset_message};

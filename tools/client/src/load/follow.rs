@@ -87,7 +87,7 @@ async fn newest(orderers: &BlockSource) -> Result<BlockNumber, LoadError> {
         };
         match error.ok_or(LoadError::Empty)? {
             error if is_awaited(&error) && began.elapsed() < RETRY_TIMEOUT => {
-                tokio::time::sleep(RETRY_DELAY).await
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             ReadError::Connect(error) => return Err(error.into()),
             ReadError::Deliver(source) => {

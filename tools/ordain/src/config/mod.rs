@@ -205,7 +205,7 @@ impl Args {
             Action::AddConsenter(task) => task.run().await,
             Action::RemoveConsenter(task) => task.run().await,
             Action::ReplaceConsenter(task) => task.run().await,
-            Action::Rotate(args) => args.run().await,
+            Action::Rotate(args) => Box::pin(args.run()).await,
             Action::RotateConsenterCert(task) => task.run().await,
             Action::SetPolicy(task) => task.run().await,
             Action::SetCapability(task) => task.run().await,

@@ -37,7 +37,7 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let mut update = file::update(&self.file)?;
-        let sender = sign(&mut update, &self.sign_as, self.connection).await?;
+        let sender = Box::pin(sign(&mut update, &self.sign_as, self.connection)).await?;
         let sealed = update.try_seal(&sender, rand::random(), SystemTime::now())?;
         file::write(&self.file, &sealed)?;
         let count = match update.signatures() {

@@ -10,6 +10,7 @@ use super::*;
 use crate::arbitrator::{self, ChainArbitrator, PaymentChannels};
 use crate::closing::CloseRequest;
 use crate::preimages::Hash;
+use crate::watch::Watcher as _;
 use crate::wire::guard::Watched;
 use crate::wire::payments::{Ask, Refuse, SettleLock};
 use crate::{Family, PaymentError};
