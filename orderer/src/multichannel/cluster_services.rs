@@ -1,4 +1,4 @@
-//! What the channels of this node need of the other orderers: the seam to `cluster`, `catchup` and `onboarding`.
+//! The interface between this node's channels and other orderers, implemented by `cluster`, `catchup` and `onboarding`.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::cluster::onboarding::{
 
 /// Connects channels to the other orderers.
 pub trait ClusterServices: Send + Sync {
-    /// Why this node can take part in no channel with several consenters.
+    /// Returns the reason this node cannot participate in channels with several consenters, if any.
     fn lack(&self) -> Option<NoClusterIdentity> {
         None
     }
@@ -29,7 +29,7 @@ pub trait ClusterServices: Send + Sync {
     /// listener (`docs/spec/rules.md` §12).
     fn own_place(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity>;
 
-    /// What to do where none of `members` is this node, but one has its address and another key.
+    /// Returns advice for the case where no member matches this node, but one has its address with a different key.
     fn key_mismatch_hint(&self, _members: &[Member]) -> Option<String> {
         None
     }
@@ -37,7 +37,8 @@ pub trait ClusterServices: Send + Sync {
     /// Sends messages to the other consenters of `channel`.
     fn transport(&self, channel: &ChannelId) -> Arc<dyn Transport>;
 
-    /// The same for a BFT channel, of which this node is consenter `own`. Peers know it by signatures of `identity`.
+    /// Returns the transport for a BFT channel in which this node is consenter `own`. Peers authenticate it by
+    /// signatures of `identity`.
     fn node_transport(
         &self,
         _channel: &ChannelId,
@@ -60,7 +61,7 @@ pub trait ClusterServices: Send + Sync {
         async { None }.boxed()
     }
 
-    /// Fetches and proves what a ledger needs to begin at `at`, or else at the newest block.
+    /// Fetches and verifies the blocks needed to start a ledger at `at`, or at the latest block by default.
     fn fetch_recent(
         &self,
         _join: JoinBlock,
@@ -73,30 +74,30 @@ pub trait ClusterServices: Send + Sync {
     fn follow(&self, spec: FollowerSpec) -> Arc<dyn Follower>;
 }
 
-/// What a follower works with.
+/// The inputs of a follower.
 pub struct FollowerSpec {
     pub appender: Arc<dyn Appender>,
-    /// Asked after each config whether to go on.
+    /// Decides after each config whether to continue.
     pub host: Arc<dyn Host>,
     /// The block that the channel was joined with, until the ledger has it.
     pub join: Option<JoinBlock>,
 }
 
-/// Takes blocks from other orderers while this node is no consenter of the channel.
+/// Fetches blocks from other orderers while this node is not a consenter of the channel.
 pub trait Follower: Send + Sync {
-    /// Progress, and what keeps it from getting blocks.
+    /// Returns the progress, and any error that prevents fetching blocks.
     fn status(&self) -> FollowerStatus;
 
-    /// Stops it; ready when it appends nothing more.
+    /// Stops the follower. Completes when no more blocks will be appended.
     fn halt(&self) -> BoxFuture<'_, ()>;
 
-    /// Ready when it has ended.
+    /// Completes when the follower has stopped.
     fn ended(&self) -> BoxFuture<'static, FollowerEnd>;
 }
 
 /// Other orderers could not recognise this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node cannot take part in a channel of several orderers: {lack}")]
+#[error("this node cannot participate in a channel with several orderers: {lack}")]
 pub struct NoClusterIdentity {
     /// The missing setting or certificate.
     pub lack: &'static str,
@@ -108,7 +109,7 @@ pub struct Standalone(NoClusterIdentity);
 
 impl Default for Standalone {
     fn default() -> Self {
-        let lack = "it was given no way to other orderers";
+        let lack = "no connection to other orderers is configured";
         Self(NoClusterIdentity { lack })
     }
 }

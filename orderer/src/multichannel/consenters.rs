@@ -1,4 +1,4 @@
-//! Creates the consenters of this node from its settings. Nothing else in this crate decides by a consensus type.
+//! Creates this node's consenters from its settings. No other code in this crate branches on the consensus type.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,8 +32,8 @@ pub struct NodeConsenters {
 }
 
 impl NodeConsenters {
-    /// Opens their logs. If one cannot be opened, only the channels that need it do not run. Chains rest until `serving` is
-    /// true.
+    /// Opens the consenters' logs. If a log cannot be opened, only the channels that need it are affected. Chains stay
+    /// idle until `serving` is true.
     pub fn open(config: &Config, metrics: &Metrics, serving: watch::Receiver<bool>) -> Self {
         let consensus = &config.consensus;
         let open = || EngineLog::open(&consensus.wal_dir, &consensus.snap_dir);
@@ -76,7 +76,7 @@ impl StoppedLogs {
         Ok(Self::new(Some(Ok(log))))
     }
 
-    /// Opens copies in the folder `copies`, which `copy` makes: opening a log also writes to it.
+    /// Opens copies that `copy` creates in the folder `copies`, because opening a log also writes to it.
     pub fn open_copies<E>(
         config: &Config,
         copies: &Path,
@@ -99,10 +99,10 @@ impl StoppedLogs {
         Self(BTreeMap::from([(BFT, bft), (ETCDRAFT, raft as _)]))
     }
 
-    /// Takes a copied folder for the original; answers the channels that had been found to be copied.
+    /// Accepts a copied folder as the original. Returns the channels that had been detected as copied.
     ///
     /// # Errors
-    /// In words.
+    /// Returns the error message if a log cannot be updated.
     pub fn accept_copy(&self) -> Result<Vec<ChannelId>, String> {
         let accepted = self.0.values().map(|log| log.accept_copy());
         accepted

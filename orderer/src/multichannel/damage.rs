@@ -1,4 +1,4 @@
-//! The blocks of one channel that cannot be read, for whoever waits for them or asks about them.
+//! Tracks the unreadable blocks of one channel, for waiting readers and status reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::error::RepairError;
 
-/// Most blocks that are remembered. A repair finds the others of their files by itself.
+/// Maximum number of blocks tracked. A repair finds the other corrupt blocks in the same file automatically.
 const BLOCKS_MAX: usize = 64;
 /// How long a reader waits for a block.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -45,13 +45,13 @@ pub struct DamagedBlocks {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Each with what is wrong.
+    /// The unreadable blocks, each with its error.
     blocks: BTreeMap<BlockNumber, String>,
-    /// How often a repair has failed.
+    /// Number of failed repairs.
     failures: u64,
-    /// Why the last one did.
+    /// The error of the last failed repair.
     last_error: Option<Arc<RepairError>>,
-    /// Which block that was.
+    /// The block of the last failed repair.
     failed: Option<BlockNumber>,
 }
 
@@ -76,8 +76,8 @@ impl DamagedBlocks {
         }
     }
 
-    /// The next one to repair that is not in `tried`, with what is wrong: the lowest, since others may need the config in it, or
-    /// the one behind the last failure.
+    /// Returns the next block to repair that is not in `tried`, with its error: the first block after the last failure,
+    /// or else the lowest, since later blocks may need its config.
     pub(super) fn next_except(&self, tried: &BTreeSet<BlockNumber>) -> Option<(BlockNumber, String)> {
         let state = self.state.borrow();
         let untried = || state.blocks.iter().filter(|(number, _)| !tried.contains(number));
@@ -86,12 +86,12 @@ impl DamagedBlocks {
         Some((*number, reason.clone()))
     }
 
-    /// Why the last repair has failed.
+    /// Returns the error of the last failed repair.
     pub(super) fn last_error(&self) -> Option<String> {
         self.state.borrow().last_error.as_ref().map(ToString::to_string)
     }
 
-    /// The blocks from `first` on and before `end` can be read again.
+    /// Marks the blocks in `first..end` as readable again.
     pub(super) fn repaired(&self, first: BlockNumber, end: BlockNumber) {
         self.state.send_modify(|state| {
             state.blocks.retain(|number, _| !(first..end).contains(number));
@@ -127,7 +127,7 @@ impl DamagedBlocks {
         }
     }
 
-    /// What operators can do; none while the blocks are on their way.
+    /// Returns advice for operators; `None` while the blocks are being fetched.
     pub fn advice(&self) -> Option<&'static str> {
         let state = self.state.borrow();
         let is_stuck = state.last_error.is_some() && !state.blocks.is_empty();
@@ -137,7 +137,7 @@ impl DamagedBlocks {
         )
     }
 
-    /// What operators are told; none if every block that was read is in order.
+    /// Returns the status text for operators; `None` if no unreadable block is known.
     pub fn report(&self) -> Option<String> {
         let state = self.state.borrow();
         let (number, reason) = state.blocks.first_key_value()?;
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_for_a_block_goes_on_when_it_is_repaired_and_learns_why_when_it_is_not() {
+    async fn waiting_reader_resumes_on_repair_or_gets_error() {
         let damage = damaged(&[3, 9]);
         let (waiting, other) = (
             damage.until_repaired(BlockNumber(3)),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_are_told_block_place_and_progress_until_all_is_repaired() {
+    fn report_shows_block_and_progress_until_repaired() {
         let damage = damaged(&[9, 3]);
         let text = "block 3 cannot be read here (and 1 more): checksum of 3; it is being fetched from other orderers";
         assert_eq!(damage.report().unwrap(), text);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_thread_that_repairs_is_woken_by_new_damage_alone() {
+    fn only_new_corruption_wakes_the_repair_thread() {
         let damage = damaged(&[3]);
         assert!(damage.signal.wait_until(Instant::now()));
         damage.add(UnreadableBlock {

@@ -1,4 +1,5 @@
-//! Pauses intake while writers wait for room on the disk. Before it is full, the disk guard has intake refuse envelopes.
+//! Pauses intake while writers wait for disk space. The disk guard makes intake reject envelopes before the disk is
+//! full.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use tokio::sync::watch;
 
-/// Whether the data folder has room. Clones share it.
+/// Tracks whether the data folder has free space. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct DiskSpace {
     waiting: watch::Sender<usize>,
@@ -14,7 +15,7 @@ pub struct DiskSpace {
     low: Arc<ArcSwapOption<String>>,
 }
 
-/// Counts a writer that waits for room until it is dropped.
+/// Counts a writer as waiting for disk space until dropped.
 #[derive(Debug)]
 pub struct WaitingForRoom(watch::Sender<usize>);
 
@@ -44,24 +45,24 @@ impl DiskSpace {
         self.low.load_full()
     }
 
-    /// True while a writer waits for room.
+    /// Returns true while a writer is waiting for disk space.
     pub fn is_full(&self) -> bool {
         *self.waiting.borrow() > 0
     }
 
-    /// Ready as soon as no writer waits for room.
+    /// Completes as soon as no writer is waiting for disk space.
     pub async fn available(&self) {
         if self.is_full() {
-            // Fails only when the sender is gone, and it is `self`.
+            // Cannot fail, because `self` holds the sender.
             let _ = self.waiting.subscribe().wait_for(|waiting| *waiting == 0).await;
         }
     }
 
-    /// Ready once a writer has waited for room for `time` without a break.
+    /// Completes once writers have been waiting for disk space continuously for `time`.
     pub async fn full_for(&self, time: Duration) {
         let mut waiting = self.waiting.subscribe();
         loop {
-            // Neither fails: only without a sender would it, and that is `self`.
+            // Neither wait can fail, because `self` holds the sender.
             let _ = waiting.wait_for(|waiting| *waiting > 0).await;
             let room = waiting.wait_for(|waiting| *waiting == 0);
             if tokio::time::timeout(time, room).await.is_err() {
@@ -83,7 +84,7 @@ mod tests {
     use futures::FutureExt as _;
 
     #[tokio::test]
-    async fn intake_goes_on_when_the_last_writer_found_room() {
+    async fn intake_resumes_when_last_writer_stops_waiting() {
         let space = DiskSpace::default();
         let (first, second) = (space.wait(), space.wait());
         drop(first);
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_is_told_of_low_room_all_clones_know() {
+    fn low_space_state_is_shared_by_clones() {
         let space = DiskSpace::default();
         let other = space.clone();
         space.set_low(Some("3 MB are left".to_owned()));
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_disk_that_stays_full_is_told_and_a_short_lack_is_not() {
+    async fn only_a_persistently_full_disk_is_reported() {
         let space = DiskSpace::default();
         let time = Duration::from_millis(20);
         let mut told = Box::pin(space.full_for(time));

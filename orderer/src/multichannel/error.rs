@@ -1,4 +1,4 @@
-//! Errors of joining, running, updating, repairing and removing channels, with the texts that operators and tools know.
+//! Errors from joining, running, updating, repairing and removing channels. Operators and tools rely on their messages.
 
 use std::io;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::cluster::onboarding::FetchError;
 /// Why a channel was not joined. The admin API gives each its HTTP status.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The block itself is not one that a channel can be joined with.
+    /// The block is not a valid join block.
     #[error("invalid join block: {0}")]
     InvalidBlock(#[source] Cause),
-    /// The block is good, but this node cannot run its channel.
+    /// The block is valid, but this node cannot run its channel.
     #[error("cannot join: {0}")]
     Refused(#[source] Cause),
-    /// The channel is here already.
+    /// The channel already exists on this node.
     #[error("cannot join: channel already exists")]
     AlreadyExists,
     /// A channel of that name is being removed.
@@ -54,10 +54,10 @@ impl JoinError {
 /// Why a config update was not accepted. The admin API gives each its HTTP status.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum UpdateError {
-    /// It is no envelope at all.
+    /// The input is not an envelope.
     #[error("cannot unmarshal file part config-update-envelope into an envelope: {0}")]
     Unreadable(#[source] Cause),
-    /// It is an envelope, but not one of a config update.
+    /// The envelope is not a config update.
     #[error("invalid config update envelope: {0}")]
     InvalidEnvelope(#[source] Cause),
     #[error("cannot update: channel does not exist")]
@@ -71,7 +71,7 @@ pub enum UpdateError {
     /// The channel was not removed completely.
     #[error("cannot update: channel removal failure")]
     RemovalFailed,
-    /// The checks or the chain refuse it; the reason is the one that a broadcast client reads.
+    /// Validation or the chain rejected the update. The reason is the same that a broadcast client would receive.
     #[error("cannot update: failed update config of channel {channel}: {source}")]
     Refused { channel: ChannelId, source: Cause },
     /// This process failed.
@@ -79,15 +79,15 @@ pub enum UpdateError {
     Internal(#[source] Cause),
 }
 
-/// Why a channel was not removed, or not wholly. The admin API gives each its HTTP status.
+/// The reason a channel was not removed completely. The admin API maps each variant to an HTTP status.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RemoveError {
     #[error("cannot remove: channel does not exist")]
     NoChannel,
-    /// It is being removed already.
+    /// The channel is already being removed.
     #[error("cannot remove: channel pending removal")]
     Pending,
-    /// A step failed; asking again goes on from there.
+    /// A step failed; a retry resumes from that step.
     #[error("cannot remove: {0}")]
     Failed(#[source] Cause),
 }
@@ -98,7 +98,7 @@ pub(super) enum CleanupError {
     /// The message of a [`Consenter`](consensus::Consenter), whose methods return text.
     #[error("{0}")]
     Consenter(String),
-    #[error("its join file: {0}")]
+    #[error("cannot delete the join file: {0}")]
     JoinFile(#[from] io::Error),
     #[error(transparent)]
     Index(#[from] IndexError),
@@ -143,9 +143,9 @@ pub enum RepairError {
     Ended,
     #[error("block {0} is not in the ledger")]
     Missing(BlockNumber),
-    #[error("it was not replaced within {} s", .0.as_secs())]
+    #[error("the block was not replaced within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("it was replaced, and cannot be read again: see the disk")]
+    #[error("the block was replaced but is unreadable again: check the disk")]
     StillUnreadable,
     #[error(transparent)]
     Fetch(#[from] FetchError),

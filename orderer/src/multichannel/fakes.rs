@@ -1,4 +1,4 @@
-//! A raft consenter and other orderers that do as the test says.
+//! Fake Raft consenter and cluster services, controlled by the test.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -32,7 +32,7 @@ use crate::testing;
 /// The channel of the vectors' raft blocks.
 pub(super) const CHANNEL: &str = "raft-three";
 
-/// A block of the channel that the reference has ordered: 0 and 3 have configs.
+/// Returns a block of the channel as ordered by Fabric. Blocks 0 and 3 are config blocks.
 pub(super) fn block(number: u64) -> Block {
     let file = testing::vectors().join(format!("chain/raft-three/o1-00{number}.block"));
     Block::decode(Bytes::from(std::fs::read(file).unwrap())).unwrap()
@@ -84,10 +84,10 @@ impl Fakes {
 #[derive(Default)]
 pub(super) struct FakeConsenter {
     pub(super) chains: Mutex<Vec<Arc<FakeChain>>>,
-    /// What the next chains are refused with.
+    /// Errors to return when the next chains are created.
     pub(super) refuses: Mutex<VecDeque<HandleChainError>>,
     pub(super) removed: Mutex<Vec<ChannelId>>,
-    /// Where blocks of others come from now on.
+    /// Channels that have switched to following.
     pub(super) followed: Mutex<Vec<ChannelId>>,
     pub(super) cannot_remove: Mutex<Option<String>>,
 }
@@ -193,7 +193,7 @@ impl Chain for FakeChain {
 }
 
 pub(super) struct FakeCluster {
-    /// Where this node is by the channel's config.
+    /// This node's host in the channel's config.
     pub(super) host: Mutex<&'static str>,
     followers: Mutex<Vec<Arc<FakeFollower>>>,
 }
@@ -228,7 +228,7 @@ pub(super) struct FakeFollower {
 }
 
 impl FakeFollower {
-    /// Takes the next block as if it had come from another orderer, and asks the host as onboarding does.
+    /// Appends the next block as if fetched from another orderer, and consults the host as onboarding does.
     pub(super) async fn take(&self, block: &Block) {
         let sealed = SealedBlock::seal(block).unwrap();
         let (appended, join) = {
@@ -247,7 +247,7 @@ impl FakeFollower {
         }
     }
 
-    /// Says that the config of a block has come into force.
+    /// Notifies the host that a block's config has become active.
     pub(super) fn ask(&self, sealed: &SealedBlock) {
         let goes_on = {
             let spec = self.spec.lock();

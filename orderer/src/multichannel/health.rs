@@ -1,4 +1,4 @@
-//! The health of a channel. Panics and faults end here, with the reason.
+//! The health of a channel. Panics and errors are recorded here with their reason.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ pub enum Health {
     Running,
     /// Fetching its blocks from others.
     Following {
-        /// Why it does not order, if it is a consenter by the config.
+        /// The reason the node does not order, if the config lists it as a consenter.
         reason: Option<String>,
     },
     /// Stopped on purpose, with everything written.
@@ -22,7 +22,7 @@ pub enum Health {
     Removing,
     /// Its removal failed; another request, or the next start, finishes it.
     HalfRemoved(String),
-    /// Broken until the process starts again. Blocks are served if they can be read.
+    /// Failed until the process restarts. Readable blocks are still served.
     Quarantined(String),
 }
 
@@ -41,7 +41,7 @@ impl fmt::Display for Health {
     }
 }
 
-/// The present health of a channel.
+/// The current health of a channel.
 #[derive(Debug)]
 pub struct HealthCell {
     channel: String,
@@ -61,7 +61,7 @@ impl HealthCell {
         self.health.lock().clone()
     }
 
-    /// Changes it. A quarantine stays.
+    /// Sets the health, unless the channel is already quarantined.
     pub fn set(&self, health: &Health) {
         let mut current = self.health.lock();
         if matches!(*current, Health::Quarantined(_)) {

@@ -1,4 +1,4 @@
-//! What a channel can be joined with.
+//! Validation of join blocks.
 
 use std::time::SystemTime;
 
@@ -17,7 +17,7 @@ use super::node_context::NodeContext;
 pub(super) struct CheckedJoin {
     pub(super) channel: ChannelId,
     pub(super) block: Block,
-    /// This node's role by the config in the block.
+    /// This node's role according to the config in the block.
     pub(super) role: ConfiguredRole,
 }
 
@@ -44,7 +44,7 @@ impl CheckedJoin {
         BlockNumber(self.block.header.as_ref().map_or(0, |header| header.number))
     }
 
-    /// True if the node orders from the start; otherwise it follows first.
+    /// Returns true if the node starts ordering immediately; otherwise it starts as a follower.
     pub(super) fn orders_at_once(&self) -> bool {
         self.number() == BlockNumber::GENESIS && self.role.orders()
     }
@@ -63,7 +63,7 @@ fn not_joinable(error: configtx::join::JoinError) -> JoinError {
     }
 }
 
-/// Checks that this node runs the channel's consensus, and that its settings are good.
+/// Checks that this node supports the channel's consensus type and that the consensus settings are valid.
 fn check_consensus(bundle: &Bundle, node: &NodeContext, now: SystemTime) -> Result<(), RoleError> {
     let kind = &bundle.orderer().consensus_type.kind;
     node.consenters.consenter(kind)?;
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_without_config_is_no_join_block() {
+    fn join_block_without_config_is_rejected() {
         let node = crate::testing::node();
         let Err(error) = CheckedJoin::check(Block::default(), &node, SystemTime::now()) else {
             panic!("it has no config");

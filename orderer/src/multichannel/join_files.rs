@@ -1,7 +1,7 @@
-//! Join files, which carry a join across a crash.
+//! Join files, which let a join survive a crash.
 //!
-//! `pendingops/join/<channel>.join` is durable before anything else is done; what a crash leaves unfinished is finished at
-//! the next start. Operators may put such files there themselves (`docs/spec/dropin.md` §6).
+//! `pendingops/join/<channel>.join` is made durable first; a join interrupted by a crash is completed at the next
+//! start. Operators may also create these files themselves (`docs/spec/dropin.md` §6).
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -14,9 +14,9 @@ use sdk::atomic_file::{AtomicFile, sync_parent};
 
 use super::error::JoinError;
 
-/// End of a join file's name.
+/// File name suffix of a join file.
 const SUFFIX: &str = ".join";
-/// End of the name while it is being written.
+/// File name suffix while the file is being written.
 const SUFFIX_TEMPORARY: &str = ".join~";
 
 /// The folder of the join files.
@@ -28,7 +28,7 @@ pub(super) struct JoinFiles {
 /// The content of a join file.
 #[derive(Debug)]
 pub(super) struct JoinFile {
-    /// By the file's name.
+    /// Taken from the file name.
     pub(super) channel: ChannelId,
     /// The join block, or why it cannot be read.
     pub(super) block: Result<Block, JoinError>,
@@ -55,7 +55,7 @@ impl JoinFiles {
         }
     }
 
-    /// Reads all files, and deletes those that were not written to their end.
+    /// Reads all join files and deletes partially written ones.
     pub(super) fn load(&self) -> io::Result<Vec<JoinFile>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.folder)? {

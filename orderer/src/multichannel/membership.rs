@@ -20,10 +20,10 @@ use crate::cluster::NEXT;
 use crate::cluster::onboarding::{FollowDecision, Host};
 use crate::processor::{ProcessError, ValidEnvelope};
 
-/// This node's place in a channel, by one of its configs.
+/// This node's role in a channel under a given config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfiguredRole {
-    /// The consensus type has no members: every node that joined orders by itself.
+    /// The consensus type has no members: every joined node orders independently.
     Alone,
     /// The member at this index.
     Consenter(usize),
@@ -31,7 +31,7 @@ pub enum ConfiguredRole {
 }
 
 impl ConfiguredRole {
-    /// True for a node that is to order.
+    /// Returns true if the node orders the channel.
     pub fn orders(self) -> bool {
         self != Self::Follower
     }
@@ -50,8 +50,8 @@ impl NodeContext {
         Ok(place.map_or(ConfiguredRole::Follower, ConfiguredRole::Consenter))
     }
 
-    /// The index of this node in `members`: by its enrolment key, or by that of its cluster listener where they have no
-    /// [identities](Member::identity).
+    /// Returns this node's index in `members`, matched by enrolment key, or by the cluster listener's key if the
+    /// members have no [identities](Member::identity).
     pub(super) fn own_place(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
         if members.iter().all(|member| member.identity.is_none()) {
             return self.cluster.own_place(members);
@@ -68,17 +68,17 @@ impl NodeContext {
         members.iter().position(is_self)
     }
 
-    /// What to do where none of `members` is this node, but one has its address and another TLS key.
+    /// Returns advice for the case where no member matches this node, but one has its address with a different TLS key.
     pub(super) fn key_mismatch_hint(&self, members: &[Member]) -> Option<String> {
         let by_tls = members.iter().all(|member| member.identity.is_none());
         by_tls.then(|| self.cluster.key_mismatch_hint(members)).flatten()
     }
 
-    /// What follows if `config` does not accept the identity of this consenter, and the next step.
+    /// Returns the consequence and the next step if `config` does not accept this consenter's identity.
     pub(super) fn identity_refusal(&self, config: &Bundle) -> Option<String> {
         let own = self.identity.msp_id();
         if Requirements::for_config(config).listed_identities {
-            // It was recognised by its key, and signs by its number.
+            // The node was recognised by its key, and signs with its consenter id.
             let members = Member::listed(config);
             let entry = members[self.place_by_enrolment(&members)?].identity.as_ref()?;
             let listed = &entry.msp_id;
@@ -90,8 +90,9 @@ impl NodeContext {
             }
             return (listed != own).then(|| {
                 format!(
-                    "{IDENTITY_REFUSED}: it knows its key as one of {listed}, not of {own}. Once this node lags, the others refuse it \
-                     the blocks{NEXT}set General.LocalMSPID to {listed}, and restart the node"
+                    "{IDENTITY_REFUSED}: the config lists its key under {listed}, not {own}. If this node \
+                     falls behind, the other nodes will refuse to send it blocks{NEXT}set General.LocalMSPID \
+                     to {listed}, and restart the node"
                 )
             });
         }
@@ -105,7 +106,7 @@ impl NodeContext {
         ))
     }
 
-    /// Sends messages to the other consenters of the channel that `config` is of.
+    /// Returns the transport to the other consenters of the channel that `config` describes.
     pub(super) fn transport(&self, config: &Bundle) -> Arc<dyn Transport> {
         let channel = config.channel_id();
         let members = self.members(config).ok().flatten().unwrap_or_default();
@@ -118,7 +119,7 @@ impl NodeContext {
         }
     }
 
-    /// True if others order the channel of `config`, too.
+    /// Returns true if other nodes also order the channel of `config`.
     pub(super) fn has_others(&self, config: &Bundle) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
         members.len() > 1 || matches!(self.role(config), Ok(ConfiguredRole::Follower))
@@ -131,7 +132,7 @@ impl NodeContext {
             .map_err(RoleError::Consenter)
     }
 
-    /// The id of the member at `place`, by `config` and the blocks up to `number`.
+    /// Returns the id of the member at index `place`, according to `config` and the blocks up to `number`.
     pub(super) fn consenter_id(
         &self,
         config: &Bundle,
@@ -143,7 +144,8 @@ impl NodeContext {
         members.ok()??.get(place).map(|member| member.id)
     }
 
-    /// Refuses a change to a consensus type under which this node would not order: it runs the chain that must go on.
+    /// Rejects a change to a consensus type under which this node would not order, because this node runs the chain
+    /// that must continue.
     pub(super) fn check_type_change(&self, checked: ValidEnvelope) -> Result<ValidEnvelope, ProcessError> {
         let Some(config) = &checked.of_other_type else {
             return Ok(checked);
@@ -172,21 +174,22 @@ impl NodeContext {
     }
 }
 
-/// Fabric takes such a change, too. Its programs verify each block under the config before it.
+/// Fabric also accepts such a change. Its binaries verify each block under the preceding config.
 fn warn_of_missing_capability(next: &Bundle) {
     if Requirements::for_config(next).signature_quorum && !next.capabilities().v3() {
         tracing::warn!(
             target: LOGGER,
-            "channel {}: the change to {} is taken without channel capability V3_0, so Fabric's peers and orderers will refuse \
-             all blocks behind it for good{NEXT}set it before such a change (ordain config set-capability channel V3_0)",
+            "channel {}: the change to {} was accepted without channel capability V3_0, so Fabric's peers \
+             and orderers will permanently reject all later blocks{NEXT}set the capability before such a \
+             change (ordain config set-capability channel V3_0)",
             next.channel_id(),
             next.orderer().consensus_type.kind
         );
     }
 }
 
-/// Blocks searched for consenter metadata. The reference may write one without it where a node caught up from a snapshot
-/// (`docs/spec/wire.md` §12).
+/// Number of blocks searched for consenter metadata. Fabric may write a block without it when a node has caught up from
+/// a snapshot (`docs/spec/wire.md` §12).
 const LOOK_BACK_MAX: usize = 16;
 
 /// The newest consenter metadata up to block `number`; none if a block cannot be read.
@@ -206,8 +209,8 @@ fn newest_metadata(reader: &BlockReader, number: BlockNumber) -> Option<Consente
 pub(super) struct StopWhenConsenter {
     pub(super) node: Arc<NodeContext>,
     pub(super) reader: BlockReader,
-    /// The id under which this node cannot take part: it waits for a config that gives it another one, or none. Members with
-    /// listed identities keep theirs after losing a log.
+    /// The id under which this node cannot participate. The node waits for a config that assigns a different id or
+    /// removes it. Members with listed identities keep their id after losing a log.
     pub(super) unusable_id: Mutex<Option<ConsenterId>>,
 }
 
@@ -225,7 +228,7 @@ impl Host for StopWhenConsenter {
             }
             Ok(ConfiguredRole::Alone) => FollowDecision::Stop,
             Ok(ConfiguredRole::Follower) => {
-                // A later config that lists this node again means it.
+                // If a later config lists this node again, that entry is usable.
                 *unusable_id = None;
                 FollowDecision::Follow
             }

@@ -10,22 +10,22 @@
 //! |---|---|
 //! | [`manager`] | [`Manager`]: opens, joins, finds and removes channels |
 //! | [`chain_support`] | [`ChainSupport`]: one channel with its chain or follower, and its health |
-//! | [`channel_ledger`] | [`ChannelLedger`]: the config in force and the ledger, as chain or follower use them |
+//! | [`channel_ledger`] | [`ChannelLedger`]: the current config and the ledger, for the chain or follower |
 //! | [`intake`] | checks envelopes and hands them to their chains |
-//! | [`view`] | the config in force and the blocks, for readers |
-//! | `block_writer`, [`writer_pool`] | how blocks get to the disk, and the threads for it |
+//! | [`view`] | the current config and the blocks, for readers |
+//! | `block_writer`, [`writer_pool`] | block writing and its threads |
 //! | [`disk_space`] | pauses intake while the disk is full |
-//! | [`damage`], [`repair`] | blocks that cannot be read, and how they are replaced by those of other orderers |
+//! | [`damage`], [`repair`] | tracks unreadable blocks and replaces them from other orderers |
 //! | [`retention`] | archives and prunes old blocks, and reads them back |
-//! | [`node_context`] | [`NodeContext`]: what all channels share |
-//! | [`proposals`] | checks what other consenters propose |
+//! | [`node_context`] | [`NodeContext`]: state shared by all channels |
+//! | [`proposals`] | validates other consenters' proposals |
 //! | [`membership`] | whether a config lists this node as a consenter |
-//! | [`cluster_services`] | the seam to the other orderers |
-//! | [`consenters`] | the consenters that the node runs, made from its settings |
-//! | [`refused`] | committed configs that do not follow the one in force |
+//! | [`cluster_services`] | the interface to other orderers |
+//! | [`consenters`] | the node's consenters, created from its settings |
+//! | [`refused`] | committed configs that do not follow the current config |
 //! | [`health`], [`error`], `join_block`, `join_files` | |
 //!
-//! A fault of one channel ends in its [`Health`], and the others go on.
+//! A channel's failure is recorded in its [`Health`] and does not affect other channels.
 
 mod block_writer;
 pub mod chain_support;
@@ -58,5 +58,5 @@ pub use health::Health;
 pub use manager::Manager;
 pub use node_context::NodeContext;
 
-/// Logger of this part; the name is the one operators know from the reference.
+/// Logger name of this module, the same as in Fabric.
 pub const LOGGER: &str = "orderer.common.multichannel";

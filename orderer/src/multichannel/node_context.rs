@@ -1,4 +1,4 @@
-//! What all channels of a node share.
+//! State shared by all channels of a node.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use super::writer_pool::WriterPool;
 use crate::metrics::Metrics;
 use crate::telemetry::Telemetry;
 
-/// What all channels of a node share. Each writer of a ledger has a reference, so that the end of the process can wait
-/// for the last one.
+/// State shared by all channels of a node. Each ledger writer holds a reference, so that shutdown can wait for the last
+/// writer.
 pub struct NodeContext {
     /// Identity that signs blocks and configs.
     pub identity: Arc<SigningIdentity>,
@@ -27,21 +27,21 @@ pub struct NodeContext {
     pub cut_when_idle: bool,
     /// Verifies signatures of envelopes.
     pub signatures: Arc<BatchVerifier>,
-    /// Checks what other consenters propose.
+    /// Validates other consenters' proposals.
     pub proposals: ProposalChecks,
-    /// Room in the data folder.
+    /// Free space in the data folder.
     pub space: DiskSpace,
     /// Where refused configs are reported.
     pub reports: Reports,
-    /// Counts the configs that came into force, on any channel.
+    /// Counts config activations across all channels.
     pub configs: watch::Sender<u64>,
-    /// Tells that other orderers see this node under new TLS keys.
+    /// Signals that this node presents new TLS keys to other orderers.
     pub tls_key_changes: watch::Sender<()>,
     pub pool: WriterPool,
     /// The consensus types of this build.
     pub consenters: Arc<ConsenterTable>,
     pub cluster: Arc<dyn ClusterServices>,
-    /// Tells that a block cannot be read.
+    /// Signals that a block is unreadable.
     pub damage: RepairSignal,
     pub retention: Arc<Retention>,
     pub metrics: Arc<Metrics>,

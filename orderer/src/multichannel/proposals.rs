@@ -1,5 +1,5 @@
-//! Checks the entries that other consenters propose, on threads of their own: a vote must not wait behind the envelopes of
-//! clients.
+//! Validates entries proposed by other consenters on dedicated threads, so that votes do not queue behind client
+//! envelopes.
 
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
@@ -16,15 +16,15 @@ use super::node_context::NodeContext;
 use crate::processor::verify_pool::{VerifyPool, Work};
 use crate::processor::{ProcessError, Rules};
 
-/// Loggers of the reference, where scripts look for the texts of this module (`docs/spec/bft.md` §7).
+/// Fabric's logger names, under which scripts search for this module's messages (`docs/spec/bft.md` §7).
 const LOGGER: &str = "orderer.consensus.smartbft";
 const VERIFIER: &str = "orderer.consensus.smartbft.verifier";
 
 /// Entries that a thread checks at a time, in a few milliseconds at most.
 const ENTRIES_PER_CHECK: usize = 32;
 
-/// The threads. They start with the first proposal. Their queue is bounded by the proposals that a chain has checked at a
-/// time.
+/// The validation threads, started with the first proposal. The queue is bounded by the number of proposals that a
+/// chain validates concurrently.
 #[derive(Default)]
 pub struct ProposalChecks(OnceLock<Option<VerifyPool<Check>>>);
 
@@ -59,7 +59,7 @@ impl ProposalChecks {
     }
 }
 
-/// None if the operating system refuses a thread: then the caller's must do.
+/// Returns `None` if a thread cannot be spawned; checks then run on the caller's thread.
 fn start() -> Option<VerifyPool<Check>> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let run = |checks: Vec<Check>| {
@@ -71,10 +71,11 @@ fn start() -> Option<VerifyPool<Check>> {
 }
 
 impl NodeContext {
-    /// Checks the entries of another consenter's proposal under `rules`. `members` are those of the chain that asks.
+    /// Validates the entries of another consenter's proposal under `rules`. `members` are the members of the calling
+    /// chain.
     ///
     /// # Errors
-    /// What is wrong with one of them.
+    /// Returns the error of an invalid entry.
     pub(super) fn check_entries(
         self: &Arc<Self>,
         rules: &Arc<Rules>,
@@ -135,7 +136,7 @@ impl NodeContext {
         let run = Box::new(run);
         self.proposals.put(Check { entries, run, done });
         let broken = |_| {
-            let reason = "the check of its entries has panicked".to_owned();
+            let reason = "validation of the proposal's entries panicked".to_owned();
             Err(ProcessError::Unavailable { reason })
         };
         verdict.map(move |verdict| verdict.unwrap_or_else(broken)).boxed()

@@ -1,4 +1,4 @@
-//! Committed configs that do not follow the config in force: a fork, a damaged ledger, or a bug of ours.
+//! Committed configs that do not follow the current config, which indicates a fork, a corrupt ledger or a bug.
 //!
 //! The channel is quarantined, and an operator finds both configs in a report below the data folder,
 //! `quarantine/<channel>-block-<number>.txt`.
@@ -16,7 +16,7 @@ use protos::{BlockNumber, ChannelId};
 
 use super::LOGGER;
 
-/// A config block that does not validate, beside the config that it should have followed.
+/// A config block that failed validation, together with the config that it should have followed.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "config block {block} does not follow config {}, which is in block {in_force_block}: {reason}",
@@ -32,7 +32,7 @@ pub struct RefusedConfig {
     pub refused: Option<Config>,
 }
 
-/// The config of `block`, checked against `in_force`, which block `in_force_block` holds.
+/// Returns the config in `block`, validated against `in_force`, the config in block `in_force_block`.
 pub fn validate(
     in_force: &Arc<Bundle>,
     in_force_block: BlockNumber,
@@ -63,7 +63,7 @@ impl Reports {
         }
     }
 
-    /// Writes the report; answers the reason of the quarantine, which names the file.
+    /// Writes the report, and returns the quarantine reason, which names the file.
     pub fn write(&self, channel: &ChannelId, refused: &RefusedConfig) -> String {
         let file = self.folder.join(format!("{channel}-block-{}.txt", refused.block));
         let written = std::fs::create_dir_all(&self.folder)
@@ -80,18 +80,18 @@ impl Reports {
 
 fn report(channel: &ChannelId, refused: &RefusedConfig) -> String {
     let (block, before) = (refused.block, refused.in_force_block);
-    let mut text = format!("channel {channel}: {refused}\n\nthe config in force, of block {before}:\n");
+    let mut text = format!("channel {channel}: {refused}\n\ncurrent config, from block {before}:\n");
     text.push_str(&shown(refused.in_force.config()));
-    // A String takes everything.
-    let _ = write!(text, "\nthe config that was refused, of block {block}:\n");
+    // Writing to a `String` cannot fail.
+    let _ = write!(text, "\nrejected config, from block {block}:\n");
     match &refused.refused {
         Some(config) => text.push_str(&shown(config)),
-        None => text.push_str("there is none that can be read\n"),
+        None => text.push_str("the block contains no readable config\n"),
     }
     text
 }
 
-/// As JSON, or in hexadecimal digits if it cannot be decoded.
+/// Formats a config as JSON, or as hex if it cannot be decoded.
 fn shown(config: &Config) -> String {
     let bytes = config.encode_to_vec();
     json::decode("common.Config", &bytes, json::Options { lenient: true })

@@ -1,4 +1,4 @@
-//! Read access to a channel: the config in force, and the blocks.
+//! Read access to a channel's current config and blocks.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,13 +18,13 @@ use super::refused::{self, RefusedConfig};
 use super::retention::ChannelRetention;
 use crate::processor::Rules;
 
-/// One channel's config in force, and its blocks.
+/// One channel's current config and blocks.
 #[derive(Debug)]
 pub struct View {
     rules: ArcSwap<Rules>,
     reader: BlockReader,
     heights: watch::Receiver<Height>,
-    /// When the last block came, or the channel was opened.
+    /// When the last block arrived, or the channel was opened.
     last_block: Arc<Mutex<Instant>>,
     /// The last known result of [`newest_hash`](Self::newest_hash).
     newest_hash: Mutex<Option<(BlockNumber, Hash)>>,
@@ -64,15 +64,15 @@ pub enum ChannelError {
     #[error("config block: {0}")]
     Limits(#[from] blockcutter::LimitsError),
     /// The ledger belongs to another channel.
-    #[error("ledger is that of channel {found}")]
+    #[error("ledger belongs to channel {found}")]
     OtherChannel {
-        /// The channel its config names.
+        /// The channel named in the ledger's config.
         found: ChannelId,
     },
 }
 
 impl View {
-    /// Reads the newest block and the config in force of `channel`.
+    /// Reads the latest block and the current config of `channel`.
     pub(super) fn open(
         channel: &ChannelId,
         reader: BlockReader,
@@ -114,7 +114,7 @@ impl View {
         self.rules.load_full()
     }
 
-    /// Brings a config into force whose block is durable.
+    /// Activates a config whose block is durable.
     pub(super) fn set_rules(&self, rules: Arc<Rules>) {
         self.rules.store(rules);
     }
@@ -123,7 +123,7 @@ impl View {
         &self.reader
     }
 
-    /// Time since the last block came, or since the channel was opened.
+    /// Returns the time since the last block arrived, or since the channel was opened.
     pub fn since_block(&self) -> Duration {
         self.last_block.lock().elapsed()
     }
@@ -145,7 +145,7 @@ impl View {
         &self.damage
     }
 
-    /// Blocks that have left the disk.
+    /// Returns the state of the pruned blocks.
     pub fn retention(&self) -> &Arc<ChannelRetention> {
         &self.retention
     }
@@ -170,8 +170,8 @@ impl NewestBlock {
     }
 }
 
-/// The config of block `number`, the newest one. It is checked against the config before it once more, since the disk
-/// may not hold what was written.
+/// Reads the latest config, in block `number`. It is revalidated against the preceding config, since the data on disk
+/// may be corrupt.
 fn config_in_force(reader: &BlockReader, number: BlockNumber) -> Result<Bundle, ChannelError> {
     let block = read_block(reader, number)?;
     let Some(before) = number.0.checked_sub(1).map(BlockNumber) else {
@@ -185,8 +185,8 @@ fn config_in_force(reader: &BlockReader, number: BlockNumber) -> Result<Bundle, 
             let bundle = Bundle::from_block(&config)?;
             Ok(refused::validate(&Arc::new(bundle), previous, &block)?)
         }
-        // Its second copy was made once the config was in force. Without that it may be anything: envelopes in the damaged block
-        // can hold what looks like a block.
+        // The backup copy was written after the config became active. Without it the block cannot be trusted: envelopes
+        // in the corrupt block may contain data that looks like a block.
         Err(ChannelError::Read(damage)) => match reader.copy(number) {
             Some(copy) => {
                 let block = copy.decode().map_err(|_| ChannelError::NoConfigBlock(number))?;

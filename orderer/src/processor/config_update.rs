@@ -1,4 +1,4 @@
-//! Makes the CONFIG envelope that a `CONFIG_UPDATE` asks for.
+//! Creates the CONFIG envelope that results from a `CONFIG_UPDATE`.
 //!
 //! ```text
 //! AdmittedUpdate -> new config -> consenter's metadata -> wrapped, signed by this node -> filters again -> maintenance step
@@ -34,7 +34,7 @@ use super::{ProcessError, Rules, ValidEnvelope};
 /// Random bytes in the header of a CONFIG envelope.
 pub const NONCE_BYTES: usize = 24;
 
-/// The context in which a config is made.
+/// The context in which a config is created.
 #[derive(Clone, Copy, Debug)]
 pub struct Proposer<'a> {
     pub identity: &'a SigningIdentity,
@@ -48,26 +48,26 @@ pub struct Proposer<'a> {
     pub now: SystemTime,
 }
 
-/// A `CONFIG_UPDATE` envelope whose signer may write to the channel. The update in it was not checked yet.
+/// A `CONFIG_UPDATE` envelope whose signer may write to the channel. The update itself has not been validated yet.
 #[derive(Debug)]
 pub struct AdmittedUpdate {
     opened: Opened,
     rules: Arc<Rules>,
 }
 
-/// Why an update does not lead to a config. A bad request.
+/// The reason an update does not produce a config. Reported as a bad request.
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateRefusal {
     /// Checked only at intake.
     #[error("config update {0}; split it, or remove unneeded signatures")]
     Limit(#[from] LimitError),
-    /// It does not apply, or its config is invalid.
+    /// The update does not apply, or the resulting config is invalid.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// This build has no rules for the consensus type in force.
+    /// This build does not support the current consensus type.
     #[error(transparent)]
     Consenter(#[from] NotAvailable),
-    /// The consenter refuses its metadata.
+    /// The consenter rejects the consensus metadata.
     #[error("consensus metadata update for channel config update is invalid: {0}")]
     Metadata(#[from] MetadataError),
     /// A consenter entry is not valid under the MSPs of the new config.
@@ -80,17 +80,17 @@ impl AdmittedUpdate {
         Self { opened, rules }
     }
 
-    /// The envelope that brings the update.
+    /// Returns the envelope that carries the update.
     pub fn envelope(&self) -> &Envelope {
         &self.opened.envelope
     }
 
-    /// The config that it was checked against.
+    /// Returns the config that the envelope was validated against.
     pub fn bundle(&self) -> &Bundle {
         self.rules.bundle()
     }
 
-    /// Makes the CONFIG envelope.
+    /// Creates the CONFIG envelope.
     pub fn propose(&self, proposer: &Proposer<'_>) -> Result<ValidEnvelope, ProcessError> {
         limits::check_update_envelope(&self.opened.data).map_err(|error| self.refusal(error.into()))?;
         let current = self.rules.bundle();
@@ -115,13 +115,13 @@ impl AdmittedUpdate {
         })
     }
 
-    /// Makes the CONFIG envelope for a request that was accepted earlier, or by another member. Omits the checks that apply
-    /// only at intake: members without them would wait for the request, and then depose the leader that dropped it.
+    /// Creates the CONFIG envelope for a request that was accepted earlier, or by another member. Omits the intake-only
+    /// checks: members without them would wait for the request, and then depose the leader that dropped it.
     pub(crate) fn renew(&self, proposer: &Proposer<'_>) -> Result<Envelope, ProcessError> {
         self.wrap(&self.config(proposer)?, proposer)
     }
 
-    /// The config that it leads to, if another member may propose it. Omits the checks that apply only at intake.
+    /// Returns the resulting config, if another member may propose it. Omits the intake-only checks.
     pub(super) fn config(&self, proposer: &Proposer<'_>) -> Result<Bundle, ProcessError> {
         let next = self.next_config(proposer)?;
         self.check_maintenance(&next)?;
@@ -131,7 +131,7 @@ impl AdmittedUpdate {
         Ok(next.bundle)
     }
 
-    /// Computes the config, and asks the consenter about its metadata.
+    /// Computes the config and has the consenter validate its metadata.
     fn next_config(&self, proposer: &Proposer<'_>) -> Result<Proposal, ProcessError> {
         let next = propose_config_update(self.rules.bundle(), self.opened.data.clone())
             .map_err(|error| self.refusal(error.into()))?;
@@ -173,7 +173,7 @@ impl AdmittedUpdate {
         }
     }
 
-    /// Wraps the new config and filters it, since it grew and has another signer.
+    /// Wraps the new config and runs the filters again, because the envelope is larger and has a different signer.
     fn wrap(&self, bundle: &Bundle, proposer: &Proposer<'_>) -> Result<Envelope, ProcessError> {
         let final_checks = |error| ProcessError::FinalChecks(Box::new(error));
         let wrapped = config_envelope(bundle, self.opened.envelope.entry(), proposer)?;
@@ -227,7 +227,7 @@ fn config_envelope(
     Ok(envelope.encode_to_vec().into())
 }
 
-/// The serialized update that a CONFIG envelope was made from.
+/// Returns the serialized update from which a CONFIG envelope was created.
 pub fn last_update(envelope: &Envelope) -> Result<Bytes, ProcessError> {
     let opened = super::open(envelope.entry().clone())?;
     let found = opened.channel_header.r#type;

@@ -1,4 +1,4 @@
-//! Why an envelope is refused before ordering, and what the client is told.
+//! Errors that reject an envelope before ordering, and their client responses.
 
 use std::sync::Arc;
 
@@ -24,12 +24,12 @@ pub enum ProcessError {
     #[error("{reason}")]
     Unavailable { reason: String },
     /// A change of members cannot be checked yet.
-    #[error("it is not known yet which consenters are alive: the leader has not told this node")]
+    #[error("the live consenters are not known yet: the leader has not reported them to this node")]
     MembersUnknown,
-    /// A CONFIG envelope, which only orderers make.
+    /// A CONFIG envelope, which only orderers may create.
     #[error("message is of type that cannot be processed directly")]
     NotDirect,
-    /// A type of earlier versions.
+    /// A message type that only earlier versions support.
     #[error("message is of type that is no longer supported")]
     NoLongerSupported,
     /// Only config updates are allowed.
@@ -41,7 +41,7 @@ pub enum ProcessError {
         HeaderType::EndorserTransaction as i32
     )]
     Kind {
-        /// The type in its header.
+        /// The message type in the envelope header.
         found: i32,
         consensus: String,
     },
@@ -67,13 +67,13 @@ pub enum ProcessError {
     #[error("policy {path} is not satisfied: {reason}: permission denied")]
     Denied {
         path: &'static str,
-        /// What is wrong with the signer.
+        /// The reason the signer was rejected.
         reason: String,
     },
     /// The envelope around a config update is invalid.
     #[error("config update for existing channel did not pass initial checks: {0}")]
     InitialChecks(Box<Self>),
-    /// A config update does not lead to a config.
+    /// A config update does not produce a valid config.
     #[error("error applying config update to existing channel '{channel}': {reason}")]
     ConfigUpdate {
         channel: ChannelId,
@@ -87,20 +87,20 @@ pub enum ProcessError {
         "config update for existing channel did not pass maintenance checks: config transaction inspection failed: {0}"
     )]
     MaintenanceStep(MaintenanceError),
-    /// The consenter does not order such a config.
+    /// The consenter rejects the config.
     #[error("consensus refuses the config: {0}")]
     Consensus(MetadataError),
-    /// A config envelope without the update that it was made from.
+    /// A config envelope lacks the update from which it was created.
     #[error("config envelope has no last update")]
     NoLastUpdate,
-    /// An envelope in a block of another channel.
-    #[error("envelope is of channel {found:?}")]
+    /// The envelope belongs to a different channel than its block.
+    #[error("envelope belongs to channel {found:?}")]
     OtherChannel {
-        /// The channel it names.
+        /// The channel named in the envelope.
         found: String,
     },
-    /// A proposed config that its update does not lead to.
-    #[error("config is not the one that its last update leads to")]
+    /// A proposed config differs from the result of its update.
+    #[error("config does not match the result of its last update")]
     OtherConfig,
     /// A proposed config that cannot be read.
     #[error(transparent)]
@@ -108,7 +108,7 @@ pub enum ProcessError {
 }
 
 impl ProcessError {
-    /// The status for the client. Chosen nowhere else.
+    /// Returns the response status. This is the only mapping from errors to statuses.
     pub fn status(&self) -> Status {
         match self {
             Self::InitialChecks(error) | Self::FinalChecks(error) => error.status(),
@@ -135,7 +135,7 @@ impl ProcessError {
         }
     }
 
-    /// A word for metrics.
+    /// Returns the metric label for this error.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::InitialChecks(error) | Self::FinalChecks(error) => error.reason(),

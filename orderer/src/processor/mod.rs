@@ -7,16 +7,16 @@
 //!                                   AdmittedUpdate, see `config_update` <── update ──'
 //! ```
 //!
-//! All checks are functions of the envelope, one [`Rules`] and the time. The signature comes last and apart, so that callers
-//! can verify those of many envelopes as one batch. [`process`] checks a single envelope.
+//! All checks are functions of the envelope, one [`Rules`] and the time. The signature is verified last, as a separate
+//! step, so that callers can verify many signatures as one batch. [`process`] checks a single envelope.
 //!
 //! | module | holds |
 //! |---|---|
 //! | [`error`] | [`ProcessError`] and the status of each of its cases |
 //! | [`rules`] | [`Rules`]: a config, and the signers that it allows |
-//! | [`config_update`] | the config that an update leads to |
-//! | [`filter`] | the single checks |
-//! | `proposal`, `verified` | what is checked of other consenters' proposals on BFT channels, once |
+//! | [`config_update`] | computes the config that results from an update |
+//! | [`filter`] | the individual checks |
+//! | `proposal`, `verified` | validation of other consenters' BFT proposals, and its cache |
 //! | [`verify_pool`] | threads for the checks |
 //!
 //! The order of the checks and their texts are those of `docs/spec/behaviour.md` §1.2, §1.3.
@@ -43,9 +43,9 @@ pub use rules::{Rules, UnverifiedEnvelope, ValidEnvelope, Verdict};
 /// How an envelope is treated, by its header type alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// Ordered as it is. All types without a meaning of their own, unknown numbers included.
+    /// Ordered unchanged. Covers all types without special handling, including unknown ones.
     Normal,
-    /// A request for another config.
+    /// A request to change the config.
     ConfigUpdate,
 }
 
@@ -75,7 +75,7 @@ pub fn open(received: Bytes) -> Result<Opened, ProcessError> {
 
 /// Checks one received envelope, its signature included.
 ///
-/// `rules_of` finds the rules of a channel by name; none if this node does not have it.
+/// `rules_of` looks up a channel's rules by name, and returns `None` if this node does not have the channel.
 pub fn process<F>(received: Bytes, rules_of: F, now: SystemTime) -> Result<Verdict, ProcessError>
 where
     F: FnOnce(&str) -> Option<Arc<Rules>>,

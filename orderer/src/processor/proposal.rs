@@ -1,7 +1,9 @@
-//! What a BFT consenter verifies with keys before it votes for another one's proposal (`docs/spec/rules.md` §3, §8.5).
+//! Cryptographic checks that a BFT consenter runs before voting for another consenter's proposal (`docs/spec/rules.md`
+//! §3, §8.5).
 //!
-//! All consenters must come to one verdict, whenever they look. So, unlike at intake, the dates of the signer's certificate
-//! do not matter, and neither does maintenance mode: an honest leader proposes what it took before.
+//! All consenters must reach the same result, regardless of when they validate. Unlike intake, these checks therefore
+//! ignore the validity period of the signer's certificate and maintenance mode: an honest leader proposes envelopes
+//! that it accepted earlier.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -28,7 +30,7 @@ impl Rules {
         })
     }
 
-    /// Checks proposed entries that are no config. A signature that was verified under this config is not verified again.
+    /// Validates proposed non-config entries. A signature already verified under this config is not verified again.
     pub fn check_entries(&self, entries: &[Bytes], signatures: &BatchVerifier) -> Result<(), ProcessError> {
         let opened = entries.iter().map(|entry| self.open_entry(entry));
         let opened: Vec<_> = opened.collect::<Result<_, _>>()?;
@@ -45,7 +47,7 @@ impl Rules {
         Ok(())
     }
 
-    /// All checks of a proposed entry but that of its signature; returns its signer too.
+    /// Runs all checks on a proposed entry except signature verification, and also returns its signer.
     fn open_entry(&self, entry: &Bytes) -> Result<(Opened, AnyIdentity), ProcessError> {
         let opened = super::open(entry.clone())?;
         self.check_channel(&opened)?;

@@ -22,15 +22,15 @@ pub struct Rules {
     batch: BatchConfig,
     requirements: Requirements,
     pub(super) writers: Writers,
-    /// In maintenance, and for consenters.
+    /// Used in maintenance mode and for consenters.
     pub(super) orderer_writers: Writers,
-    /// What was verified, for channels whose consenters verify each other's proposals.
+    /// Cache of verified entries, for channels whose consenters verify each other's proposals.
     pub(super) verified: VerifiedEntries,
     /// Off for repair (`General.Authentication.NoExpirationChecks`), and without the capability that introduced it.
     checks_expiry: bool,
 }
 
-/// An envelope that passed every check but that of its signature.
+/// An envelope that passed every check except signature verification.
 #[derive(Debug)]
 pub struct UnverifiedEnvelope {
     opened: Opened,
@@ -44,12 +44,12 @@ pub struct UnverifiedEnvelope {
 pub enum Verdict {
     /// To be ordered as it is.
     Ready(ValidEnvelope),
-    /// A request for another config, which is still to be made.
+    /// A config update whose resulting config has not been computed yet.
     Update(Box<AdmittedUpdate>),
 }
 
 impl Verdict {
-    /// The envelope as it came.
+    /// Returns the envelope as received.
     pub fn envelope(&self) -> &Envelope {
         match self {
             Self::Ready(checked) => &checked.envelope,
@@ -61,7 +61,7 @@ impl Verdict {
 /// An envelope that passed every check.
 #[derive(Clone, Debug)]
 pub struct ValidEnvelope {
-    /// What is to be ordered.
+    /// The envelope to order.
     pub envelope: Envelope,
     pub kind: SubmissionKind,
     /// The config that it was checked against.
@@ -74,7 +74,7 @@ impl Rules {
     /// The checks under `bundle`. `no_expiration_checks` is the node's setting.
     ///
     /// # Errors
-    /// The batch limits contradict each other, which a checked config does not let happen.
+    /// Returns an error if the batch limits are inconsistent, which cannot happen with a validated config.
     pub fn new(bundle: Arc<Bundle>, no_expiration_checks: bool) -> Result<Self, LimitsError> {
         let orderer = bundle.orderer();
         let size = &orderer.batch_size;
@@ -107,7 +107,7 @@ impl Rules {
         &self.bundle
     }
 
-    /// Those whose envelopes are taken now.
+    /// Returns the writers whose envelopes are currently accepted.
     fn writers_now(&self) -> &Writers {
         if maintenance::is_on(self.bundle.orderer()) {
             &self.orderer_writers
@@ -138,7 +138,7 @@ impl Rules {
         })
     }
 
-    /// All filters, and the signature.
+    /// Runs all filters and verifies the signature.
     pub(super) fn check_signed(&self, opened: &Opened, now: SystemTime) -> Result<(), ProcessError> {
         let signer = self.filter(opened, now)?;
         if signer.verify(&opened.payload, &opened.signature) {
@@ -181,18 +181,18 @@ impl Rules {
 }
 
 impl UnverifiedEnvelope {
-    /// Whether it asks for another config, which may take long to compute.
+    /// Returns whether this is a config update, which may be slow to compute.
     pub fn is_config_update(&self) -> bool {
         self.class == Class::ConfigUpdate
     }
 
-    /// Whether its signature should be verified without those of other streams. A bad signature has all that were verified
-    /// together verified again, so a client that sends many of them would slow the others down.
+    /// Returns whether this signature should be verified separately from those of other streams. A bad signature forces
+    /// its whole batch to be verified again, so a client that sends many would slow down the others.
     pub fn has_recent_bad_signatures(&self) -> bool {
         self.rules.writers_now().has_recent_bad_signatures()
     }
 
-    /// Whether the signature of each is good.
+    /// Returns whether each envelope's signature is valid.
     pub fn verify_all(envelopes: &[&Self], signatures: &BatchVerifier) -> Vec<bool> {
         let (single, others): (Vec<&Self>, Vec<&Self>) = envelopes
             .iter()
@@ -215,8 +215,8 @@ impl UnverifiedEnvelope {
             .collect()
     }
 
-    /// Other consenters verify these signatures too, and a batch may accept what they refuse. What one of them has forwarded or
-    /// proposed before is not verified again.
+    /// Verifies signatures individually, because other consenters verify them too and batch verification may accept a
+    /// signature that they reject. Entries already forwarded or proposed by a consenter are not verified again.
     fn verify_singly(envelopes: &[&Self], signatures: &BatchVerifier) -> Vec<bool> {
         let Some(first) = envelopes.first() else {
             return Vec::new();
@@ -236,7 +236,7 @@ impl UnverifiedEnvelope {
         self.signer.check(&self.opened.payload, &self.opened.signature)
     }
 
-    /// Ends the checks; `verified` tells whether [`signature`](Self::signature) is good.
+    /// Completes validation. `verified` indicates whether [`signature`](Self::signature) is valid.
     pub fn verdict(self, verified: bool) -> Result<Verdict, ProcessError> {
         let writers = self.rules.writers_now();
         writers.note(verified);

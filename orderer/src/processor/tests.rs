@@ -36,7 +36,7 @@ fn status_of(result: &Result<ValidEnvelope, ProcessError>) -> Status {
         .map_or_else(ProcessError::status, |_| Status::Success)
 }
 
-/// Runs the envelope cases of one folder; answers those whose status differs.
+/// Runs the envelope cases in one folder and returns those with an unexpected status.
 fn differences(folder: &std::path::Path) -> Vec<String> {
     let cases = std::fs::read(folder.join("envelopes/cases.json")).unwrap();
     let cases: Vec<Value> = serde_json::from_slice(&cases).unwrap();
@@ -98,7 +98,7 @@ fn config_proposal_stays_valid_after_its_signer_expires() {
 }
 
 #[test]
-fn texts_are_the_ones_clients_compare() {
+fn error_texts_match_those_clients_compare() {
     let rules = rules_of(&Genesis::solo("ch").block());
     let client = testing::client();
     let text = |received| process_on(&rules, received).unwrap_err().to_string();
@@ -145,7 +145,7 @@ fn with_bad_signature(received: &Bytes) -> Bytes {
 }
 
 #[test]
-fn a_bft_consenter_remembers_the_good_signatures_of_clients_and_of_proposals() {
+fn bft_consenter_caches_valid_client_and_proposal_signatures() {
     let (rules, verifier) = (rules_of(&testing::bft_block(1, 0)), BatchVerifier::default());
     let [taken, proposed] =
         ["taken", "proposed"].map(|text| testing::message(&testing::bft_client(), "bft-four", text));
@@ -159,7 +159,7 @@ fn a_bft_consenter_remembers_the_good_signatures_of_clients_and_of_proposals() {
 }
 
 #[test]
-fn envelopes_of_bft_channels_and_of_others_each_get_their_own_verdict() {
+fn mixed_bft_and_other_envelopes_get_individual_verdicts() {
     let (bft, solo) = (
         rules_of(&testing::bft_block(1, 0)),
         rules_of(&Genesis::solo("ch").block()),
@@ -177,7 +177,7 @@ fn envelopes_of_bft_channels_and_of_others_each_get_their_own_verdict() {
 }
 
 #[test]
-fn a_bft_channel_takes_only_what_its_consenters_vote_for() {
+fn bft_channel_accepts_only_endorser_transactions() {
     let rules = rules_of(&testing::bft_block(1, 0));
     let message = testing::signed(&testing::bft_client(), "bft-four", 0, b"data".to_vec());
     let refused = process_on(&rules, message);
@@ -186,7 +186,7 @@ fn a_bft_channel_takes_only_what_its_consenters_vote_for() {
     assert!(refused.unwrap_err().to_string().starts_with(begin));
 }
 
-/// A block that is too long because of them would reach no other consenter.
+/// A block made too large by unknown fields could not be sent to other consenters.
 #[test]
 fn unknown_fields_count_for_the_limit_on_envelopes() {
     let rules = rules_of(&Genesis::solo("ch").block());
@@ -199,7 +199,7 @@ fn unknown_fields_count_for_the_limit_on_envelopes() {
 }
 
 #[test]
-fn a_remembered_signer_still_has_to_sign() {
+fn cached_signer_still_needs_a_valid_signature() {
     let rules = rules_of(&Genesis::solo("ch").block());
     let client = testing::client();
     for _ in 0..2 {

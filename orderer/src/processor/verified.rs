@@ -1,4 +1,5 @@
-//! Remembers the entries whose signatures were verified, so that what comes from a client and from other consenters is verified once.
+//! Caches entries with verified signatures, so that an entry received from both a client and other consenters is
+//! verified only once.
 
 use std::fmt;
 
@@ -6,15 +7,16 @@ use foldhash::HashSet;
 use parking_lot::Mutex;
 use siphasher::sip128::SipHasher24;
 
-/// At least the last so many are remembered, and at most twice as many: 2 MB. An entry is proposed soon after it was taken.
+/// Minimum number of recent entries cached; the maximum is twice this (2 MB). An entry is proposed soon after it is
+/// accepted.
 const ENTRIES_MAX: usize = 32_768;
 
-/// A MAC of an entry. Without the key nobody can make two entries with the same one, and it costs a fraction of SHA-256.
+/// A MAC of an entry. Collisions cannot be constructed without the key, and it is much cheaper than SHA-256.
 type Tag = u128;
 
 /// Tags of recent entries.
 pub(super) struct VerifiedEntries {
-    /// With a random key that never leaves the process.
+    /// Uses a random key that never leaves the process.
     hasher: SipHasher24,
     generations: Mutex<Generations>,
 }
@@ -41,7 +43,7 @@ impl fmt::Debug for VerifiedEntries {
 }
 
 impl VerifiedEntries {
-    /// Whether the signature of each entry is good. `verify` is asked about those that are not known to be, in their order.
+    /// Returns whether each entry's signature is valid. Calls `verify` with the uncached entries, in order.
     pub(super) fn verify_once<'a, T>(
         &self,
         entries: impl IntoIterator<Item = (&'a [u8], T)>,
@@ -109,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_not_known_to_be_good_is_verified() {
+    fn only_uncached_entries_are_verified() {
         let verified = VerifiedEntries::default();
         let verify = |signed: [(&'static str, bool); 3]| {
             let entries = signed.map(|(entry, is_good)| (entry.as_bytes(), is_good));

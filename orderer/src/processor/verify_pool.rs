@@ -1,4 +1,4 @@
-//! Threads for the checks of received envelopes, above all their signatures.
+//! Thread pool that validates received envelopes, mainly their signatures.
 //!
 //! ```text
 //! stream ──┐                              ┌─> thread ─> its share, worked on together
@@ -6,8 +6,9 @@
 //! stream ──┘                              └─> thread
 //! ```
 //!
-//! HTTP/2 must not wait behind a signature. Work begins at once if a thread is free. Otherwise it is gathered, and the next
-//! free thread takes a share of it together, since signatures cost less in a batch.
+//! HTTP/2 processing must not wait for signature verification. Work starts immediately if a thread is idle. Otherwise
+//! it is queued, and the next idle thread takes a share of the queue, because signatures are cheaper to verify in a
+//! batch.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -23,16 +24,16 @@ const TAKEN_MAX: usize = 32;
 
 /// A piece of work for a pool.
 pub trait Work: Send + 'static {
-    /// How many envelopes it has.
+    /// Returns the number of envelopes in this work item.
     fn envelopes(&self) -> usize;
 }
 
-/// The pool. Its threads end once it is dropped and the queue is empty.
+/// The pool. Its threads exit once it is dropped and the queue is empty.
 pub struct VerifyPool<W>(Arc<Shared<W>>);
 
 struct Shared<W> {
     queue: Mutex<Queue<W>>,
-    /// Notified of new work, and of the end.
+    /// Signalled on new work and on shutdown.
     changed: Condvar,
     threads: usize,
 }
@@ -43,10 +44,10 @@ struct Queue<W> {
 }
 
 impl<W: Work> VerifyPool<W> {
-    /// Starts `threads` threads, at least one, that have `run` do the work.
+    /// Starts `threads` threads (at least one) that pass work to `run`.
     ///
     /// # Errors
-    /// The operating system refused a thread.
+    /// Returns an error if a thread cannot be spawned.
     pub fn start(threads: usize, run: impl Fn(Vec<W>) + Send + Sync + 'static) -> std::io::Result<Self> {
         let threads = threads.max(1);
         let queue = Queue {
@@ -86,7 +87,7 @@ impl<W> Drop for VerifyPool<W> {
 }
 
 impl<W: Work> Shared<W> {
-    /// Waits for work; none once the pool has ended.
+    /// Waits for work. Returns `None` once the pool is closed.
     fn next(&self) -> Option<Vec<W>> {
         let mut queue = self.queue.lock();
         loop {
@@ -121,7 +122,7 @@ impl<W: Work> Queue<W> {
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "a panic without text".to_owned())
+        .unwrap_or_else(|| "panic without a message".to_owned())
 }
 
 #[cfg(test)]
@@ -131,7 +132,7 @@ mod tests {
 
     use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 
-    /// Work of so many envelopes.
+    /// A work item with this many envelopes.
     struct Piece(usize);
 
     impl Work for Piece {
@@ -140,7 +141,7 @@ mod tests {
         }
     }
 
-    /// A pool whose threads say what they have taken, and then wait until they may go on.
+    /// A pool whose threads report the work they took and then wait to be released.
     struct Held {
         pool: VerifyPool<Piece>,
         taken: Receiver<Vec<usize>>,
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_finds_a_thread_free_begins_at_once_and_what_comes_meanwhile_goes_together() {
+    fn idle_thread_starts_immediately_and_backlog_is_batched() {
         let held = Held::start(1);
         held.pool.put(Piece(1));
         assert_eq!(held.taken(), [1]);
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_taken_than_answers_should_wait_for() {
+    fn batch_size_is_limited_to_bound_latency() {
         let held = Held::start(1);
         held.pool.put(Piece(1));
         assert_eq!(held.taken(), [1]);
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_ends_no_thread_and_what_was_put_in_is_done_after_the_end() {
+    fn thread_survives_panic_and_drains_queue_after_drop() {
         let (says, done) = unbounded();
         let run = move |pieces: Vec<Piece>| {
             for Piece(envelopes) in pieces {
@@ -219,10 +220,10 @@ mod tests {
         };
         let pool = VerifyPool::start(1, run).unwrap();
         pool.put(Piece(0));
-        // Too much to be taken with the other one.
+        // Too large to be batched with the other item.
         pool.put(Piece(2 * TAKEN_MAX));
         drop(pool);
-        // The sender goes with the thread.
+        // The sender is dropped when the thread exits.
         assert_eq!(done.iter().collect::<Vec<_>>(), [2 * TAKEN_MAX]);
     }
 }

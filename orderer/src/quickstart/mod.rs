@@ -1,4 +1,4 @@
-//! `orderer quickstart`, which the crate `devnet` carries out with nodes that run this very program.
+//! `orderer quickstart`, implemented by the `devnet` crate with nodes that run this binary.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +14,7 @@ pub use devnet::quickstart::Arguments;
 use crate::config::{Config, Environment};
 use crate::server::shutdown;
 
-// A node that stops in order is not killed.
+// A node must have time to shut down gracefully before it is killed.
 const _: () = assert!(shutdown::TIME_MAX.as_secs() < STOP_TIMEOUT.as_secs());
 
 /// Runs the network until it is interrupted, or until the load is over with `--exit`.

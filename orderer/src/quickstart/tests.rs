@@ -41,7 +41,7 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_file_that_is_named_exists_and_keys_are_the_owners_alone() {
+fn referenced_files_exist_and_keys_are_owner_only() {
     let folder = tempfile::tempdir().unwrap();
     let layout = make_in(folder.path());
     assert!(layout.is_new());
@@ -66,7 +66,7 @@ fn every_file_that_is_named_exists_and_keys_are_the_owners_alone() {
 }
 
 #[test]
-fn a_second_run_finds_what_the_first_one_made() {
+fn second_run_reuses_the_existing_network() {
     let folder = tempfile::tempdir().unwrap();
     let first = make_in(folder.path());
     let (genesis, ports) = (fs::read(first.genesis_file()).unwrap(), first.nodes()[0].ports);
@@ -79,7 +79,7 @@ fn a_second_run_finds_what_the_first_one_made() {
 }
 
 #[test]
-fn a_taken_port_is_replaced_everywhere() {
+fn port_in_use_is_replaced_everywhere() {
     let folder = tempfile::tempdir().unwrap();
     let mut layout = make_in(folder.path());
     let from = layout.nodes()[0].ports.general;
@@ -109,7 +109,7 @@ fn edited_settings_reach_the_connection_file() {
 }
 
 #[test]
-fn a_folder_of_something_else_is_left_alone() {
+fn unrelated_folder_is_not_modified() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("letter.txt"), "dear").unwrap();
     let error = open(folder.path(), NodeCount::IfNew(1), None).unwrap_err();
@@ -130,7 +130,7 @@ fn three_in(folder: &Path) -> Layout {
 }
 
 #[test]
-fn three_nodes_have_a_folder_and_certificates_each_and_are_the_consenters_of_the_channel() {
+fn three_nodes_get_own_files_and_are_consenters() {
     let folder = tempfile::tempdir().unwrap();
     let layout = three_in(folder.path());
     let connection = ConnectionFile::read(&layout.connection_file()).unwrap();
@@ -225,7 +225,7 @@ const OLD: Ports = Ports {
 };
 
 #[test]
-fn what_is_written_is_a_valid_configuration_without_warnings() {
+fn generated_configuration_is_valid_without_warnings() {
     let folder = tempfile::tempdir().unwrap();
     let file = write_settings(folder.path(), OLD);
     let config = Config::read(&file, &Environment::new()).unwrap();

@@ -1,10 +1,10 @@
-//! What the program does for operators beside running a node.
+//! Operator tools built into the orderer binary.
 //!
 //! | module | holds |
 //! |---|---|
 //! | [`config_check`] | the effective settings, and whether the node would start with them |
-//! | [`doctor`] | what is wrong with this node, and what to do |
-//! | [`ledger`] | `orderer ledger`: checks, copies and restores what is on the disk |
+//! | [`doctor`] | diagnoses this node and suggests fixes |
+//! | [`ledger`] | `orderer ledger`: verifies, exports and imports ledgers |
 
 pub mod config_check;
 pub mod doctor;

@@ -78,7 +78,7 @@ fn accept_copy(cluster: &Cluster, nodes: &[usize]) {
         let output = command.output().expect("the process should run");
         let told = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{output:?}");
-        assert!(told.contains("this node votes again"), "{told}");
+        assert!(told.contains("this node will vote again"), "{told}");
     }
 }
 

@@ -140,7 +140,7 @@ fn running_nodes_folder_can_be_verified_and_copied() {
     assert_eq!(seen, runtime().block_on(height(&network)));
     let said = ended(&ledger(&folder, &["verify"]), 0);
     assert!(
-        said.contains("a node runs on") && said.contains("everything is sound"),
+        said.contains("a node is running on") && said.contains("everything is sound"),
         "{said}"
     );
     let copy = folder.join("copy");
@@ -241,7 +241,7 @@ fn copy_of_another_network_fails_genesis_check() {
         path(&target),
     ];
     let said = ended(&ledger(&folder, &arguments), 2);
-    assert!(said.contains("not the one of --genesis"), "{said}");
+    assert!(said.contains("does not match --genesis"), "{said}");
     assert_eq!(fs::read_dir(target.join("chains")).expect("a folder").count(), 0);
 }
 
@@ -528,7 +528,7 @@ fn three_members_migrate_together_from_fabric_folders() {
         // The import is rejected without `--all-stopped-at`, or with a different block.
         let said = ended(&ledger(&folder, &fabric), 1);
         assert!(
-            said.contains("--all-stopped-at") && said.contains("nothing of it was imported"),
+            said.contains("--all-stopped-at") && said.contains("the channel was not imported"),
             "{said}"
         );
         let other = token.replace(&format!("@{height}@"), &format!("@{}@", height + 1));

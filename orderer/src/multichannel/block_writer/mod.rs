@@ -1,13 +1,13 @@
-//! Writes the blocks of one channel, in order and many with one sync.
+//! Writes the blocks of one channel in order, with one sync per group of blocks.
 //!
 //! ```text
 //! ChannelLedger ── BlockWriter ──> queue ──> a thread of the WriterPool: StoreWriter ──> ledger
 //!                                            seal or keep, check configs, append, sync
 //! ```
 //!
-//! All blocks that wait when a thread is free are appended together and made durable by one sync; an HSM signs them at
-//! the same time. While the disk is full or the HSM fails they wait, off the threads. Any other fault ends the writer: it
-//! writes nothing more, and its chain learns why from the result of the block.
+//! All blocks queued when a thread becomes free are appended together and made durable by one sync; an HSM signs them
+//! concurrently. While the disk is full or the HSM is failing, the blocks wait without occupying a thread. Any other
+//! error stops the writer permanently, and the chain receives the error as the block's result.
 //!
 //! Blocks of the channel's own chain get metadata and a signature (`docs/spec/rules.md` §2), unless its consenters have
 //! signed them together; those of other orderers are kept as they were received.
@@ -39,32 +39,32 @@ use crate::processor::verify_pool::panic_text;
 pub use sealing::seal;
 pub(super) use store_writer::StoreWriter;
 
-/// Most blocks that one sync covers.
+/// Maximum number of blocks per sync.
 const GROUP_MAX: usize = 64;
-/// Pause before a write is tried again on a full disk, or with an HSM that fails.
+/// Delay before retrying a write after a full disk or an HSM failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Queues the blocks of one channel for the threads that write. Once it is dropped and the queue is empty, the ledger is
-/// closed.
+/// Queues the blocks of one channel for the writer threads. The ledger is closed once this is dropped and the queue is
+/// empty.
 pub(super) struct BlockWriter {
     queue: Arc<BlockQueue>,
     pool: WriterPool,
 }
 
-/// A channel's place in the pool.
+/// A channel's entry in the pool.
 struct BlockQueue {
     state: Mutex<QueueState>,
-    /// Locked by the one thread that works for this channel.
+    /// Locked by the thread that is currently writing for this channel.
     store: Mutex<StoreWriter>,
 }
 
-/// Bounded by the blocks that a chain, or a fetch, keeps open.
+/// Bounded by the number of blocks that a chain or fetch keeps in flight.
 #[derive(Default)]
 struct QueueState {
     jobs: VecDeque<Job>,
-    /// The pool has this channel in its queue, or works for it.
+    /// Whether the channel is queued or running in the pool.
     is_scheduled: bool,
-    /// Why the writer waits for room on the disk no longer.
+    /// The reason the writer stopped waiting for disk space.
     given_up: Option<&'static str>,
 }
 
@@ -76,7 +76,7 @@ struct Job {
 }
 
 enum QueuedBlock {
-    /// Made by this channel's chain.
+    /// Created by this channel's chain.
     Ordered {
         block: Block,
         /// None for a block that has its metadata and the signatures of its consenters.
@@ -106,8 +106,8 @@ impl BlockWriter {
         Self { queue, pool }
     }
 
-    /// Queues a block of this channel's chain, which is signed here if it comes with `metadata`. Ready once it is durable, and for a config block once its config is in
-    /// force.
+    /// Queues a block from this channel's chain, and signs it if `metadata` is given. Completes once the block is
+    /// durable and, for a config block, its config is active.
     pub(super) fn write(
         &self,
         block: Block,
@@ -123,7 +123,7 @@ impl BlockWriter {
         self.push(number, block)
     }
 
-    /// Queues a verified block of another orderer, with the config in it. Ready as for [`write`](Self::write).
+    /// Queues a verified block from another orderer, with its config, if any. Completes like [`write`](Self::write).
     pub(super) fn append(
         &self,
         block: SealedBlock,
@@ -137,7 +137,7 @@ impl BlockWriter {
         work(self.queue.store.lock().store())
     }
 
-    /// Waits for room on the disk no longer: blocks that are not durable fail, and so do those to come.
+    /// Stops waiting for disk space. Blocks that are not yet durable fail, as do all later blocks.
     pub(super) fn abandon(&self) {
         let mut state = self.queue.state.lock();
         state.given_up.get_or_insert("the channel is being removed");
@@ -166,7 +166,7 @@ impl BlockWriter {
         }
         if let Err(error) = self.pool.schedule(Arc::clone(&self.queue) as _) {
             state.is_scheduled = false;
-            let reason = format!("cannot start a thread to write with: {error}");
+            let reason = format!("cannot spawn a writer thread: {error}");
             for job in state.jobs.drain(..) {
                 complete(job.done, Err(write_error(job.number, &reason)));
             }
@@ -179,7 +179,7 @@ impl Drop for BlockWriter {
     fn drop(&mut self) {
         let mut state = self.queue.state.lock();
         if state.is_scheduled {
-            state.given_up.get_or_insert("nobody waits for it any more");
+            state.given_up.get_or_insert("the write was cancelled");
         }
     }
 }
@@ -192,8 +192,8 @@ impl Work for BlockQueue {
         match result {
             Ok(None) => {}
             Ok(Some(pause)) => return NextRun::After(pause),
-            // The senders of the group are dropped with it, which its chain learns of.
-            Err(panic) => store.fail(&format!("its writer panicked: {}", panic_text(&*panic))),
+            // The group's senders are dropped by the panic, which notifies the chain.
+            Err(panic) => store.fail(&format!("the writer panicked: {}", panic_text(&*panic))),
         }
         let mut state = self.state.lock();
         if state.jobs.is_empty() {
@@ -205,7 +205,7 @@ impl Work for BlockQueue {
 }
 
 impl BlockQueue {
-    /// The blocks to write now: none while older ones wait for room or for the HSM.
+    /// Returns the next blocks to write; empty while older blocks wait for disk space or the HSM.
     fn next_group(&self, is_waiting: bool) -> (Vec<Job>, Option<&'static str>) {
         let mut state = self.state.lock();
         let count = match (is_waiting, state.given_up) {
@@ -229,6 +229,6 @@ fn write_error(number: BlockNumber, reason: &(impl ToString + ?Sized)) -> WriteE
 }
 
 fn complete(done: oneshot::Sender<Result<(), WriteError>>, result: Result<(), WriteError>) {
-    // Fails if the chain has ended.
+    // Fails if the chain has stopped.
     let _ = done.send(result);
 }

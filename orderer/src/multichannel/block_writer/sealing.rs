@@ -1,4 +1,4 @@
-//! Gives a block its metadata and this node's signature (`docs/spec/rules.md` §2), and serializes it once.
+//! Adds metadata and this node's signature to a block (`docs/spec/rules.md` §2), and serializes it once.
 
 use bytes::Bytes;
 use configtx::identity::SigningIdentity;
@@ -10,7 +10,7 @@ use protos::{BlockNumber, SealedBlock};
 /// Random bytes in the header of each block signature.
 const NONCE_BYTES: usize = 24;
 
-/// A block that lacks nothing but the signature over [`message`](Self::message).
+/// A block that only needs the signature over [`message`](Self::message).
 pub(super) struct UnsignedBlock {
     block: Block,
     last_config: BlockNumber,

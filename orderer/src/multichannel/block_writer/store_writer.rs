@@ -1,4 +1,4 @@
-//! Seals, appends and syncs groups of blocks, and brings their configs into force.
+//! Seals, appends and syncs groups of blocks, and activates their configs.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,26 +21,26 @@ use crate::multichannel::refused;
 use crate::multichannel::view::View;
 use crate::processor::Rules;
 
-/// The ledger of one channel, as a thread of the pool writes to it.
+/// The write side of one channel's ledger, used by the pool's threads.
 pub(in crate::multichannel) struct StoreWriter {
     channel: ChannelId,
     store: BlockStore,
     node: Arc<NodeContext>,
     metrics: Arc<ChannelMetrics>,
-    /// Gets the rules of a config block that is durable.
+    /// Receives the new rules when a config block becomes durable.
     view: Arc<View>,
     last_config: BlockNumber,
     /// Rules of the block `last_config`, which may not be durable yet; none before the first block.
     newest: Option<Arc<Rules>>,
     /// Blocks that wait for the HSM. They come after those in `waiting`.
     unsigned: Vec<(BlockNumber, PreparedBlock<Draft>)>,
-    /// Blocks that wait for room on the disk.
+    /// Blocks waiting for disk space.
     waiting: Option<(Vec<PreparedBlock>, WaitingForRoom)>,
-    /// Why nothing more is written.
+    /// The error that stopped the writer.
     failed: Option<String>,
 }
 
-/// A block that can be appended, and what follows when it is durable.
+/// A block ready to append, with the actions to take once it is durable.
 struct PreparedBlock<B = SealedBlock> {
     block: B,
     rules: Option<Arc<Rules>>,
@@ -84,7 +84,7 @@ impl StoreWriter {
         self.waiting.is_some() || !self.unsigned.is_empty()
     }
 
-    /// Writes the blocks that wait, then `jobs`; the pause before the next try if some wait still.
+    /// Writes the waiting blocks, then `jobs`. Returns the retry delay if any blocks are still waiting.
     pub(super) fn write_group(&mut self, jobs: Vec<Job>, given_up: Option<&'static str>) -> Option<Duration> {
         if let Some((blocks, waiting)) = self.waiting.take() {
             self.persist(blocks, Some(waiting), given_up);
@@ -99,15 +99,15 @@ impl StoreWriter {
         self.is_waiting().then_some(RETRY_PAUSE)
     }
 
-    /// Ends the writer, unless it has failed before.
+    /// Stops the writer, unless it has already failed.
     pub(super) fn fail(&mut self, reason: &str) {
         if self.failed.is_none() {
-            tracing::error!(target: LOGGER, "channel {}: nothing more is written: {reason}", self.channel);
+            tracing::error!(target: LOGGER, "channel {}: the block writer has stopped: {reason}", self.channel);
             self.failed = Some(reason.to_owned());
         }
     }
 
-    /// Prepares blocks up to the first that cannot be; that one and those behind it fail.
+    /// Prepares blocks until one fails; that block and all later ones fail.
     fn prepare_all(&mut self, jobs: Vec<Job>) {
         for Job {
             number,
@@ -138,8 +138,8 @@ impl StoreWriter {
         }
     }
 
-    /// Signs the prepared blocks together, up to the first that cannot be sealed. Returns none while the HSM fails: they
-    /// are kept, unless the writer has given up.
+    /// Signs the prepared blocks together, up to the first that cannot be sealed. While the HSM is failing, returns no
+    /// blocks and keeps them, unless the writer has given up.
     fn sign_all(&mut self, given_up: Option<&'static str>) -> Vec<PreparedBlock> {
         let messages = self
             .unsigned
@@ -230,10 +230,10 @@ impl StoreWriter {
         Ok(rules)
     }
 
-    /// Checks a config block against the config before it. A fault here is a fork or a bug of ours.
+    /// Validates a config block against the preceding config. A failure indicates a fork or a bug.
     fn next_config(&self, block: &Block) -> Result<Arc<Bundle>, WriteError> {
         let Some(newest) = &self.newest else {
-            return Err(write_error(number_of(block), "no config is in force before it"));
+            return Err(write_error(number_of(block), "the block has no preceding config"));
         };
         refused::validate(newest.bundle(), self.last_config, block)
             .map(Arc::new)
@@ -258,7 +258,7 @@ impl StoreWriter {
             }
             persisted => persisted.map_err(|error| given_up.map_or_else(|| error.to_string(), str::to_owned)),
         };
-        // Before the results: their receivers may look at once whether there is room.
+        // Drop before sending the results, because their receivers may immediately check for free space.
         drop(waiting);
         if let Err(reason) = &persisted {
             self.fail(reason);
@@ -287,14 +287,14 @@ impl StoreWriter {
 
     fn begin_to_wait(&self, error: &PersistError) -> WaitingForRoom {
         let waiting = self.node.space.wait();
-        tracing::error!(target: LOGGER, "channel {}: intake pauses until there is room: {error}", self.channel);
+        tracing::error!(target: LOGGER, "channel {}: intake is paused until disk space is available: {error}", self.channel);
         waiting
     }
 
     fn append_and_sync(&mut self, blocks: &[PreparedBlock]) -> Result<(), PersistError> {
         let began = Instant::now();
         let height = self.store.height();
-        // After a full disk the store says which blocks it still has.
+        // After a disk-full error, skip the blocks that the store already has.
         let next = self.store.next_number();
         for PreparedBlock { block, .. } in blocks.iter().filter(|prepared| prepared.block.number() >= next) {
             tracing::debug!(target: LOGGER, "Writing block [{}] channel={}", block.number(), self.channel);

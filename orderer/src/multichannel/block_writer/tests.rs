@@ -43,7 +43,7 @@ impl World {
     }
 }
 
-/// Signs as the node while it is plugged in, and notes how many messages each call has.
+/// Signs as the node while plugged in, and records the number of messages per call.
 #[derive(Debug)]
 struct FakeHsm {
     key: SigningIdentity,
@@ -117,7 +117,7 @@ async fn many_channels_write_in_order_with_few_threads() {
 }
 
 #[tokio::test]
-async fn after_a_fault_nothing_of_that_channel_is_written_and_the_others_go_on() {
+async fn write_failure_stops_only_its_own_channel() {
     let world = World::new();
     let [bad, good] = ["bad", "good"].map(|name| world.channel(name));
     write(&bad, "a").await.unwrap();
@@ -131,7 +131,7 @@ async fn after_a_fault_nothing_of_that_channel_is_written_and_the_others_go_on()
 }
 
 #[tokio::test]
-async fn a_writer_that_waits_for_room_can_be_abandoned_and_lets_go_of_its_ledger() {
+async fn abandoning_writer_on_full_disk_releases_ledger() {
     let world = World::new();
     let ledger = world.channel("ch");
     world.disk.set_capacity(Some(world.disk.used()));
@@ -149,7 +149,7 @@ async fn a_writer_that_waits_for_room_can_be_abandoned_and_lets_go_of_its_ledger
 }
 
 #[tokio::test]
-async fn blocks_wait_for_the_hsm_and_those_of_a_group_are_signed_together() {
+async fn blocks_wait_for_hsm_and_are_signed_together() {
     let (world, hsm) = world_with_unplugged_hsm();
     let ledger = world.channel("ch");
     let mut written = vec![write(&ledger, "first")];
@@ -176,7 +176,7 @@ async fn a_writer_that_waits_for_the_hsm_can_be_abandoned() {
 }
 
 #[tokio::test]
-async fn blocks_of_others_are_kept_as_received_and_their_configs_come_into_force() {
+async fn fetched_blocks_are_stored_unchanged_and_activate_configs() {
     let world = World::new();
     let source = world.channel("ch");
     let genesis = source.reader().get(BlockNumber(0)).unwrap().unwrap();
@@ -197,7 +197,7 @@ async fn blocks_of_others_are_kept_as_received_and_their_configs_come_into_force
     appender.append(first.clone(), None).await.unwrap();
     let kept = ledger.reader().get(BlockNumber(1)).unwrap().unwrap();
     assert_eq!(kept.bytes(), first.bytes());
-    // Its own next block follows.
+    // The channel can then write its own next block.
     write(&ledger, "b").await.unwrap();
     assert_eq!(numbers(ledger.reader()), [0, 1, 2]);
 }

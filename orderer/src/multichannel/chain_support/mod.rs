@@ -1,5 +1,4 @@
-//! One channel of this node: its ledger under the config in force, the chain that orders it or the follower that fetches
-//! its blocks, and its health.
+//! One channel of this node: its ledger and current config, its chain or follower, and its health.
 //!
 //! ```text
 //!            ┌──── config lists this node, or its new id ────┐
@@ -8,8 +7,9 @@
 //!            └── broken ──> quarantine <── ledger broken ────┘
 //! ```
 //!
-//! A change between the two leaves ledger, config and deliver streams as they are. Where a config block changes the consensus
-//! type, one chain follows another, and what comes in meanwhile waits (`next_chain`).
+//! Switching between chain and follower does not affect the ledger, the config or deliver streams. When a config block
+//! changes the consensus type, a new chain replaces the old one, and envelopes that arrive in between wait
+//! (`next_chain`).
 
 mod next_chain;
 mod role;
@@ -36,22 +36,22 @@ use crate::processor::{ProcessError, Rules};
 use next_chain::NextChain;
 pub use role::ChannelRole;
 
-/// One channel. A quarantined one has as much as could be opened.
+/// One channel. A quarantined channel has only the parts that could be opened.
 pub struct ChainSupport {
     channel: ChannelId,
     node: Arc<NodeContext>,
     health: Arc<HealthCell>,
-    /// Config in force and blocks, if they can be read.
+    /// The current config and the blocks, if they can be read.
     view: Option<Arc<View>>,
-    /// The same for writing; none if the channel was never in order since the start.
+    /// The writable ledger; `None` if the channel has not been healthy since startup.
     ledger: Option<Arc<ChannelLedger>>,
     join: Option<PendingJoin>,
     role: Arc<ArcSwap<ChannelRole>>,
-    /// True once no role may begin any more. Locked while one begins.
+    /// Set once no further role may start. Locked while a role is starting.
     is_closed: Mutex<bool>,
 }
 
-/// How a channel was joined, while its join file exists.
+/// The join block and join file of a channel, while that file exists.
 #[derive(Clone)]
 pub(super) struct PendingJoin {
     pub(super) block: JoinBlock,
@@ -92,7 +92,7 @@ impl ChainSupport {
         support
     }
 
-    /// A channel that has no more than the reason of its quarantine.
+    /// Creates a placeholder for a quarantined channel that holds only the reason.
     pub(super) fn quarantined(
         channel: ChannelId,
         node: &Arc<NodeContext>,
@@ -101,7 +101,7 @@ impl ChainSupport {
         Self::in_health(channel, node, &Health::Quarantined(reason.to_string()))
     }
 
-    /// A channel that has no more than its health.
+    /// Creates a placeholder channel that holds only a health state.
     pub(super) fn in_health(channel: ChannelId, node: &Arc<NodeContext>, health: &Health) -> Arc<Self> {
         let support = Self::closed(channel, node);
         support.health.set(health);
@@ -121,7 +121,8 @@ impl ChainSupport {
         }
     }
 
-    /// A channel whose newest config does not follow the one before it, under which its blocks are still served.
+    /// Creates a quarantined channel whose latest config does not follow the preceding one. Blocks are still served
+    /// under the preceding config.
     fn refused(
         channel: ChannelId,
         reader: BlockReader,
@@ -129,12 +130,12 @@ impl ChainSupport {
         refused: &RefusedConfig,
     ) -> Arc<Self> {
         let reason = node.reports.write(&channel, refused);
-        // It was in force, so its limits are good.
+        // This config was active before, so its limits are valid.
         let view = View::under(Arc::clone(&refused.in_force), reader, node);
         Self::readable(channel, node, view.ok(), &reason)
     }
 
-    /// A channel whose ledger is damaged; `reader` has the blocks before the damage.
+    /// Creates a channel whose ledger is corrupt. `reader` has the blocks before the corruption.
     pub(super) fn damaged(
         channel: ChannelId,
         reader: BlockReader,
@@ -165,17 +166,17 @@ impl ChainSupport {
         self.health.get()
     }
 
-    /// What all channels share.
+    /// Returns the state shared by all channels.
     pub(super) fn node(&self) -> &Arc<NodeContext> {
         &self.node
     }
 
-    /// The same for writing; none if the channel was never in order since the start.
+    /// Returns the writable ledger; `None` if the channel has not been healthy since startup.
     pub(super) fn ledger(&self) -> Option<&Arc<ChannelLedger>> {
         self.ledger.as_ref()
     }
 
-    /// Config in force and blocks, if they can be read.
+    /// Returns the current config and the blocks, if they can be read.
     pub fn view(&self) -> Option<&Arc<View>> {
         self.view.as_ref()
     }
@@ -203,7 +204,7 @@ impl ChainSupport {
         number.is_some_and(|number| self.height().0 <= number.0)
     }
 
-    /// This node's role by the config in force, or by the join block while the channel is onboarding.
+    /// Returns this node's role under the current config, or under the join block while the channel is onboarding.
     pub fn configured_role(&self) -> Option<ConfiguredRole> {
         let join = self.join.as_ref().filter(|_| self.is_onboarding());
         let bundle = match join {
@@ -213,28 +214,28 @@ impl ChainSupport {
         self.node.role(&bundle).ok()
     }
 
-    /// The consenters by the config in force, in its order; none if the consensus type has no members.
+    /// Returns the consenters of the current config, in order; `None` if the consensus type has no members.
     pub fn members(&self) -> Option<Vec<Member>> {
         let rules = self.view.as_ref()?.rules();
         self.node.members(rules.bundle()).ok()?
     }
 
-    /// What to do where the config in force has another key for this node.
+    /// Returns advice if the current config lists a different key for this node.
     pub fn key_mismatch_hint(&self) -> Option<String> {
         self.node.key_mismatch_hint(&self.members()?)
     }
 
-    /// Why the channel does not accept the MSP id or the certificate with which this node orders it, and the next step.
+    /// Returns the reason and the next step if the channel rejects this consenter's MSP id or certificate.
     pub fn identity_refusal(&self) -> Option<String> {
         self.chain()?;
         self.node.identity_refusal(self.view.as_ref()?.rules().bundle())
     }
 
-    /// The chain that takes envelopes, with the rules in force. While the chain of another consensus type follows, those
-    /// that are handed to it wait for that.
+    /// Returns the chain that accepts envelopes, and the current rules. During a change of consensus type, submitted
+    /// envelopes wait for the new chain.
     ///
     /// # Errors
-    /// Nothing is ordered here now; why.
+    /// Returns an error if this node is not currently ordering the channel.
     pub fn ordering(&self) -> Result<(Arc<dyn Chain>, Arc<Rules>), ProcessError> {
         let unavailable = |reason| Err(ProcessError::Unavailable { reason });
         match (&**self.role.load(), &self.view) {
@@ -255,7 +256,7 @@ impl ChainSupport {
                     health => unavailable(format!("channel is {health}")),
                 }
             }
-            // Clients take this as the sign to ask another node.
+            // This error makes clients try another node.
             (ChannelRole::Follower { reason: None, .. }, _) => Err(ProcessError::UnknownChannel),
             _ => unavailable(format!("channel is {}", self.health.get())),
         }
@@ -270,7 +271,7 @@ impl ChainSupport {
         })
     }
 
-    /// Stops chain or follower; ready when all it has accepted is durable.
+    /// Stops the chain or follower. Completes when everything it accepted is durable.
     pub async fn halt(&self) {
         *self.is_closed.lock() = true;
         match &*self.role() {
@@ -280,7 +281,7 @@ impl ChainSupport {
         }
     }
 
-    /// Waits for room on the disk no longer: blocks that are not durable fail.
+    /// Stops waiting for disk space. Blocks that are not yet durable fail.
     pub(super) fn abandon_writes(&self) {
         if let Some(ledger) = &self.ledger {
             ledger.abandon();

@@ -1,7 +1,7 @@
-//! The chain that follows once another consensus type is in force.
+//! Stand-in for the next chain after the consensus type has changed.
 //!
-//! The one before goes on for two election timeouts, so that the other members get the block that has changed the type.
-//! Submissions that come in meanwhile wait for the next one.
+//! The old chain keeps running for two election timeouts, so that the other members receive the block that changed the
+//! type. Submissions that arrive in the meantime wait for the new chain.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,7 +134,7 @@ mod tests {
         })
     }
 
-    /// A raft channel that has just become one of BFT.
+    /// A channel that has just migrated from Raft to BFT.
     fn moved() -> NextChain {
         let health = HealthCell::starting("ch");
         health.set(&Health::Running);

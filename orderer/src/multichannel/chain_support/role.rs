@@ -1,4 +1,4 @@
-//! What this node does on a channel: ordering it or following it, and the change between them.
+//! This node's role in a channel, consenter or follower, and the transitions between them.
 
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
@@ -26,27 +26,27 @@ use crate::processor::verify_pool::panic_text;
 
 /// Roles that end sooner count as failed starts.
 const SHORT_ROLE: Duration = Duration::from_secs(2);
-/// Short roles in a row without a pause. One is normal for a node that was made a consenter while it was down.
+/// Consecutive short roles allowed without a delay. One is normal for a node that became a consenter while it was down.
 const SHORT_ROLES_MAX: u32 = 3;
-/// Pause after more of them.
+/// Delay after further short roles.
 const SHORT_ROLES_PAUSE: Duration = Duration::from_secs(5);
 
 /// How long the last blocks of a role may take to be durable.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// What this node does on a channel.
+/// This node's role in a channel.
 pub enum ChannelRole {
-    /// Nothing: the channel is quarantined, or not started.
+    /// The channel is quarantined or not started.
     None,
     Chain {
         chain: Arc<dyn Chain>,
-        /// The consensus type that the chain was made for.
+        /// The consensus type that the chain was created for.
         consensus_type: String,
     },
-    /// It fetches the blocks of others.
+    /// The node fetches blocks from other orderers.
     Follower {
         follower: Arc<dyn Follower>,
-        /// Why it does not order, if it is a consenter by the config.
+        /// The reason the node does not order, if the config lists it as a consenter.
         reason: Option<String>,
     },
 }
@@ -76,12 +76,12 @@ enum PreparedRole {
     Follower(FollowReason),
 }
 
-/// Why a channel is only followed. The default: the config does not list this node.
+/// The reason the node is a follower. The default means that the config does not list this node.
 #[derive(Default)]
 struct FollowReason {
-    /// The id under which this node cannot take part; it follows until a config gives it another one.
+    /// The id under which this node cannot participate. The node follows until a config assigns a different id.
     unusable_id: Option<ConsenterId>,
-    /// For operators.
+    /// The explanation shown to operators.
     reason: Option<String>,
 }
 
@@ -113,7 +113,7 @@ pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
 struct RoleSupervisor {
     support: Arc<ChainSupport>,
     ledger: Arc<ChannelLedger>,
-    /// When the present role began.
+    /// Start time of the current role.
     started: Instant,
     /// Roles in a row that ended early.
     short_roles: u32,
@@ -129,7 +129,7 @@ impl RoleSupervisor {
                 ledger: Arc::clone(&self.ledger),
                 ..self
             };
-            // It reads the consenter's log.
+            // Preparing a role reads the consenter's log, which blocks.
             let prepared = tokio::task::spawn_blocking(move || supervisor.prepare(next)).await;
             match prepared {
                 Ok(Ok(role)) => self.begin(role),
@@ -140,7 +140,8 @@ impl RoleSupervisor {
         }
     }
 
-    /// Waits for the end of the present role, or ends it when this node has new TLS keys and its place depends on them.
+    /// Waits for the current role to end, or stops it when this node's TLS keys change and its membership depends on
+    /// them.
     async fn next_role(&self, key_changes: &mut watch::Receiver<()>) -> Option<NextRole> {
         loop {
             tokio::select! {
@@ -172,7 +173,7 @@ impl RoleSupervisor {
         Some(NextRole::FromConfig)
     }
 
-    /// Waits for the end of the present role; none if nothing follows it.
+    /// Waits for the current role to end. Returns `None` if there is no next role.
     async fn ended(&self) -> Option<NextRole> {
         match &*self.support.role() {
             ChannelRole::None => None,
@@ -195,7 +196,7 @@ impl RoleSupervisor {
         }
     }
 
-    /// The config in force may list this node under another id than that of the chain.
+    /// The current config may list this node under a different id than the chain used.
     fn after_not_member(&self, chain: &dyn Chain) -> NextRole {
         let old_id = own_id(chain);
         match self.configured_id() {
@@ -239,15 +240,15 @@ impl RoleSupervisor {
         }
     }
 
-    /// Waits for the blocks of the last role: the next one begins with what is durable.
+    /// Waits for the previous role's blocks to become durable, because the next role starts from the durable height.
     async fn settle(&self) {
         let (mut heights, taken) = (self.ledger.view().heights(), self.ledger.height());
         let durable = heights.wait_for(|height| *height >= taken);
-        // On a disk that is full for longer, the next role finds out by itself.
+        // If the disk stays full for longer, the next role detects that itself.
         let _ = tokio::time::timeout(SETTLE_TIME_MAX, durable).await;
     }
 
-    /// Reads the disk on the calling thread.
+    /// Prepares the next role. Performs blocking I/O.
     fn prepare(&self, next: NextRole) -> Result<PreparedRole, RoleError> {
         let (node, rules) = (&self.support.node, self.ledger.rules());
         let bundle = rules.bundle();
@@ -299,11 +300,11 @@ impl RoleSupervisor {
         }
     }
 
-    /// The node takes part all the same: the others may need it for a quorum, and an update may fix it.
+    /// The node still participates: the others may need it for a quorum, and a config update may fix the problem.
     fn warn_of_rejected_signatures(&self, bundle: &Bundle) {
         let identity = &self.support.node.identity;
         if Requirements::for_config(bundle).signature_quorum {
-            return; // no signature is enough alone, and this node was recognised by its key
+            return; // no single signature is sufficient, and this node was recognised by its key
         }
         if let Err(error) = accepts_signer(bundle, identity) {
             let (subject, msp_id) = (identity.certificate().subject(), identity.msp_id());
@@ -358,7 +359,7 @@ impl RoleSupervisor {
             join: join.map(|join| join.block.clone()),
         });
         if let Some(reason) = &reason {
-            tracing::warn!(target: LOGGER, "channel {} is only followed: {reason}", support.channel);
+            tracing::warn!(target: LOGGER, "channel {}: this node is a non-voting follower: {reason}", support.channel);
         }
         let role = ChannelRole::Follower {
             follower,
@@ -369,7 +370,7 @@ impl RoleSupervisor {
         tracing::info!(target: LOGGER, "Created and started a follower.Chain for channel {}", support.channel);
     }
 
-    /// A consenter needs its join file no longer. If it stays, the next start reads it to no effect.
+    /// A consenter no longer needs its join file. A leftover file is harmless at the next start.
     fn remove_join_file(&self) {
         let support = &self.support;
         if let Some(join) = &support.join
@@ -380,7 +381,7 @@ impl RoleSupervisor {
     }
 }
 
-/// The id under which `chain` takes part.
+/// Returns the id under which `chain` participates.
 fn own_id(chain: &dyn Chain) -> Option<ConsenterId> {
     chain.status().cluster.map(|cluster| cluster.id)
 }

@@ -41,7 +41,7 @@ impl World {
         let received = testing::message(&testing::client(), "ch", text);
         let verdict = processor::process(received, |_| Some(rules), SystemTime::now()).unwrap();
         let Verdict::Ready(checked) = verdict else {
-            panic!("it is no config update");
+            panic!("unexpected config update");
         };
         let submission = Submission {
             envelope: checked.envelope,
@@ -57,14 +57,14 @@ impl World {
 }
 
 #[tokio::test]
-async fn a_full_disk_pauses_intake_until_there_is_room() {
+async fn full_disk_pauses_intake_until_space_is_freed() {
     let world = World::open();
     assert_eq!(world.order("a").await, Ok(BlockNumber(1)));
     world.disk.set_capacity(Some(world.disk.used() + 100));
     let waiting = world.order("b");
     tokio::pin!(waiting);
     tokio::select! {
-        outcome = &mut waiting => panic!("it does not wait for room: {outcome:?}"),
+        outcome = &mut waiting => panic!("the write did not wait for disk space: {outcome:?}"),
         () = testing::until(|| world.node.space.is_full()) => {}
     }
     assert!(
@@ -94,7 +94,7 @@ async fn a_failing_disk_quarantines_the_channel_which_still_serves_reads() {
 }
 
 #[tokio::test]
-async fn a_halted_channel_is_stopped_and_takes_nothing() {
+async fn halted_channel_is_stopped_and_rejects_envelopes() {
     let world = World::open();
     world.channel.halt().await;
     testing::until(|| world.channel.health() == Health::Stopped).await;
@@ -102,7 +102,7 @@ async fn a_halted_channel_is_stopped_and_takes_nothing() {
 }
 
 #[test]
-fn a_quarantined_channel_answers_with_its_reason() {
+fn quarantined_channel_responds_with_its_reason() {
     let node = Arc::new(testing::node());
     let channel = ChainSupport::quarantined(ChannelId::parse("ch").unwrap(), &node, "the disk is gone");
     let error = channel.ordering().err().unwrap();

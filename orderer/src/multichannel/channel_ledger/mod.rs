@@ -1,6 +1,6 @@
-//! One channel's ledger under the config in force, as its chain or follower writes to it.
+//! One channel's ledger and current config, as written by its chain or follower.
 //!
-//! `support` has what chains ask of it.
+//! `support` implements the traits that chains use.
 
 mod support;
 #[cfg(test)]
@@ -27,7 +27,7 @@ use crate::cluster::catchup::{Appender, Tip};
 use crate::metrics::ChannelMetrics;
 use crate::processor::Rules;
 
-/// One channel's config in force and the ledger behind it. It has no chain, so that a chain can own it.
+/// One channel's current config and ledger. Does not reference the chain, so that the chain can own it.
 pub struct ChannelLedger {
     channel: ChannelId,
     node: Arc<NodeContext>,
@@ -39,8 +39,8 @@ pub struct ChannelLedger {
 }
 
 impl ChannelLedger {
-    /// Continues the channel in `store`. While that is empty, `join` is in force: the config that the channel is joined
-    /// with.
+    /// Opens the channel in `store`. While the store is empty, `join`, the config of the join block, is the current
+    /// config.
     pub fn open(
         channel: ChannelId,
         store: BlockStore,
@@ -58,7 +58,7 @@ impl ChannelLedger {
         for damage in &store.recovery().damaged {
             view.damage().add(UnreadableBlock::from(damage));
         }
-        // Only from now on somebody is told if it is damaged.
+        // Corruption is reported only from this point on.
         let config = last_config.filter(|number| view.reader().check(*number).is_ok());
         if let Some(number) = config.filter(|number| store.copied() != Some(*number)) {
             keep_copy(&store, &channel, view.reader().get(number)?.as_ref());
@@ -81,7 +81,7 @@ impl ChannelLedger {
         }))
     }
 
-    /// Config in force and blocks, for readers. Does not keep the ledger open for writing.
+    /// Returns the current config and the blocks, for readers. Does not keep the ledger open for writing.
     pub fn view(&self) -> &Arc<View> {
         &self.view
     }
@@ -101,27 +101,27 @@ impl ChannelLedger {
         Ok(ConsenterMetadata(metadata.consenter_metadata))
     }
 
-    /// Begins to replace the blocks that cannot be read in the segment file of block `number`. Blocks on the disk.
+    /// Starts replacing the unreadable blocks in the segment file of block `number`. Performs blocking I/O.
     pub(super) fn begin_repair(&self, number: BlockNumber) -> Result<SegmentRepair, RepairError> {
         self.writer.with_store(|store| store.begin_repair(number))
     }
 
-    /// Puts a complete repair in its place. Blocks on the disk.
+    /// Installs a completed repair. Performs blocking I/O.
     pub(super) fn finish_repair(&self, repair: SegmentRepair) -> Result<(), RepairError> {
         self.writer.with_store(|store| store.finish_repair(repair))
     }
 
-    /// Deletes the segment files before block `end`. Blocks on the disk.
+    /// Deletes the segment files before block `end`. Performs blocking I/O.
     pub(super) fn prune(&self, end: BlockNumber) -> Result<(), PruneError> {
         self.writer.with_store(|store| store.prune(end))
     }
 
-    /// Replaces one of the single blocks before the first segment file. Blocks on the disk.
+    /// Replaces one of the individual blocks kept before the first segment file. Performs blocking I/O.
     pub(super) fn replace_kept(&self, block: &SealedBlock) -> std::io::Result<()> {
         self.writer.with_store(|store| store.replace_kept(block))
     }
 
-    /// Waits for room on the disk no longer: blocks that are not durable fail.
+    /// Stops waiting for disk space. Blocks that are not yet durable fail.
     pub fn abandon(&self) {
         self.writer.abandon();
     }
@@ -143,7 +143,7 @@ impl ChannelLedger {
         }
     }
 
-    /// Notes for traces of single envelopes when a block is written.
+    /// Records when a block is written, for envelope traces.
     fn trace(
         &self,
         number: BlockNumber,
@@ -163,7 +163,7 @@ impl ChannelLedger {
         traced.boxed()
     }
 
-    /// Makes the block of this number the tip, if it follows the present one.
+    /// Advances the tip to this block, if it follows the current tip.
     fn advance(
         &self,
         found: BlockNumber,
@@ -229,9 +229,9 @@ impl Appender for ChannelLedger {
     }
 }
 
-/// Without the newest config block the channel could not be opened.
+/// Stores a backup copy of the latest config block, without which the channel cannot be opened.
 pub(super) fn keep_copy(store: &BlockStore, channel: &ChannelId, config: Option<&SealedBlock>) {
     if let Some(error) = config.and_then(|config| store.keep_copy(config).err()) {
-        tracing::debug!(target: LOGGER, "channel {channel}: no second copy of its config block: {error}");
+        tracing::debug!(target: LOGGER, "channel {channel}: cannot store a backup copy of the config block: {error}");
     }
 }

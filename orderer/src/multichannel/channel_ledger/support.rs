@@ -1,4 +1,4 @@
-//! What a chain asks of its channel: signatures and checks under the config in force, and the writing of blocks.
+//! The services that a channel provides to its chain: signing, validation under the current config, and block writing.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -22,7 +22,7 @@ use crate::cluster::catchup::Appender;
 use crate::processor::{self, ProcessError, Verdict, config_update};
 
 impl ChannelLedger {
-    /// Computes a CONFIG envelope anew, against the config in force, from the update that it was made from.
+    /// Recomputes a CONFIG envelope from its update, against the current config.
     fn propose_again(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, ProcessError> {
         let (update, now) = (config_update::last_update(envelope)?, SystemTime::now());
         match processor::process(update, |_| Some(self.rules()), now)? {
@@ -34,7 +34,7 @@ impl ChannelLedger {
         }
     }
 
-    /// Whether this block was taken before.
+    /// Returns whether this block has already been accepted.
     fn has_taken(&self, block: &Block) -> Result<bool, WriteError> {
         let Some(header) = &block.header else {
             return Ok(false); // refused when it is written
@@ -58,14 +58,15 @@ impl ChannelLedger {
             return Ok(true);
         }
         Err(refused(format!(
-            "the consenters have decided on a block with hash {}, and the ledger has one with hash {}; next: compare with \
-             other nodes, and begin anew where the wrong one is (docs/operating/recover.md)",
+            "the consenters have decided on a block with hash {}, and the ledger has one with hash {}; next: \
+             compare with other nodes, and rebuild the node that has the wrong block \
+             (docs/operating/recover.md)",
             hex::encode(decided),
             hex::encode(own)
         )))
     }
 
-    /// Ready once the block is durable.
+    /// Completes once the block is durable.
     fn durable(&self, number: BlockNumber) -> BoxFuture<'static, Result<(), WriteError>> {
         let mut heights = self.view.heights();
         let durable = async move {

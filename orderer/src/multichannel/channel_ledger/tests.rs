@@ -1,4 +1,4 @@
-//! What a BFT chain asks of its channel, with blocks and entries that consenters of the reference have made.
+//! Tests of BFT chain support, using blocks and entries created by Fabric consenters.
 
 use bytes::Bytes;
 use configtx::config_block::ConfigBlock;
@@ -18,7 +18,7 @@ use crate::testing::{self, bft_block, bft_client, bft_consenter};
 /// The channel `bft-four` on the node of one of its consenters.
 struct Node {
     ledger: Arc<ChannelLedger>,
-    /// The ledger is closed with it.
+    /// Dropping the factory closes the ledger.
     _ledgers: LedgerFactory,
 }
 
@@ -77,7 +77,7 @@ fn signed(signer: &SigningIdentity, channel: &str, kind: HeaderType) -> Bytes {
 }
 
 #[tokio::test]
-async fn blocks_keep_the_signatures_they_come_with_and_may_come_twice() {
+async fn appended_blocks_keep_signatures_and_are_idempotent() {
     let Node { ledger, _ledgers } = Node::of(1);
     for number in 1..4 {
         ledger.append_block(bft_block(1, number)).await.unwrap();
@@ -97,7 +97,7 @@ async fn blocks_keep_the_signatures_they_come_with_and_may_come_twice() {
 }
 
 #[tokio::test]
-async fn another_block_of_a_number_is_an_error() {
+async fn different_block_with_same_number_is_an_error() {
     let Node { ledger, _ledgers } = Node::of(1);
     ledger.append_block(bft_block(1, 1)).await.unwrap();
     ledger.append_block(bft_block(1, 2)).await.unwrap();
@@ -112,7 +112,7 @@ async fn another_block_of_a_number_is_an_error() {
 }
 
 #[tokio::test]
-async fn what_honest_consenters_have_proposed_is_voted_for() {
+async fn proposals_of_honest_consenters_are_accepted() {
     let node = Node::of(1);
     for number in 1..4 {
         assert_eq!(node.check(entries(number)).await, Ok(()), "block {number}");
@@ -137,7 +137,7 @@ async fn one_bad_entry_is_enough_to_refuse_a_proposal() {
         (stranger, "policy /Channel/Writers is not satisfied"),
         (
             signed(&client, "other", transaction),
-            "envelope is of channel \"other\"",
+            "envelope belongs to channel \"other\"",
         ),
         (
             signed(&client, "bft-four", HeaderType::Message),
@@ -159,7 +159,7 @@ async fn one_bad_entry_is_enough_to_refuse_a_proposal() {
 }
 
 #[tokio::test]
-async fn a_proposed_config_must_be_the_one_that_its_update_leads_to() {
+async fn proposed_config_must_match_its_update() {
     let node = Node::of(1);
     let good = ConfigBlock::read(&bft_block(1, 2)).unwrap();
     let mut envelope = ConfigEnvelope {
@@ -174,7 +174,7 @@ async fn a_proposed_config_must_be_the_one_that_its_update_leads_to() {
     let root = envelope.config.as_mut().unwrap().channel_group.as_mut().unwrap();
     root.groups.remove("Application").unwrap();
     let refused = node.check(vec![wrapped(&envelope)]).await;
-    let why = "config is not the one that its last update leads to";
+    let why = "config does not match the result of its last update";
     assert_eq!(refused, Err(why.to_owned()));
     envelope.last_update = None;
     let refused = node.check(vec![wrapped(&envelope)]).await;
@@ -205,7 +205,7 @@ async fn forwarded_config_request_skips_the_intake_only_checks() {
 }
 
 #[tokio::test]
-async fn consenters_know_each_other_by_their_enrolment_keys() {
+async fn consenters_are_identified_by_enrolment_keys() {
     let node = Node::of(3);
     let members = members();
     assert_eq!(node.ledger.own_place(&members), Some(2));
@@ -222,7 +222,7 @@ async fn consenters_know_each_other_by_their_enrolment_keys() {
 }
 
 #[tokio::test]
-async fn a_client_signs_for_no_consenter() {
+async fn client_signature_is_not_a_consenter_signature() {
     let node = Node::of(3);
     let client = bft_client();
     let identity = MemberIdentity {

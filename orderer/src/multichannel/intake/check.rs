@@ -1,4 +1,4 @@
-//! The Manager's checks: batches of many streams, with their signatures verified together.
+//! Validates batches from many streams and verifies their signatures together.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -25,7 +25,7 @@ struct Candidate {
 /// The envelopes of one stream that passed all other checks.
 struct Batch {
     candidates: Vec<Candidate>,
-    /// Of the envelope behind them. It ends the stream, so nothing after it matters.
+    /// The rejection of the envelope after the candidates. It ends the stream, so later envelopes are ignored.
     refusal: Option<Refusal>,
 }
 
@@ -103,7 +103,7 @@ impl Manager {
         }
     }
 
-    /// All checks but that of the signature.
+    /// Runs all checks except signature verification.
     fn prepare(&self, channels: &Channels, envelope: Bytes, now: SystemTime) -> Result<Candidate, Refusal> {
         let opened = processor::open(envelope).map_err(|error| refuse("", MessageType::default(), &error))?;
         let kind = MessageType::of(opened.channel_header.r#type);
@@ -201,7 +201,7 @@ mod tests {
         message.into()
     }
 
-    /// What was reported: the index of each batch, and the status of each of its envelopes.
+    /// Returns the index of each reported batch and the status of each of its envelopes.
     fn reported(manager: &Manager, batches: &[Vec<Bytes>]) -> Vec<(usize, Vec<Status>)> {
         let mut reported = Vec::new();
         let status = |verdict: &Result<CheckedEnvelope, Refusal>| {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_bad_signature_fails_its_own_envelope_among_those_of_other_streams() {
+    async fn bad_signature_fails_only_its_own_envelope() {
         let folder = tempfile::tempdir().unwrap();
         let manager = with_channel(folder.path()).await;
         let message = |text: &str| testing::message(&testing::client(), "ch", text);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_forges_signatures_does_not_have_those_of_others_verified_again_and_again() {
+    async fn forged_signatures_do_not_cause_repeated_reverification() {
         let folder = tempfile::tempdir().unwrap();
         let manager = with_channel(folder.path()).await;
         let has_recent_bad_signatures = || {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_waits_for_the_config_update_of_another_stream() {
+    async fn config_update_does_not_delay_other_streams() {
         let folder = tempfile::tempdir().unwrap();
         let manager = with_channel(folder.path()).await;
         let rules = manager.get("ch").unwrap().view().unwrap().rules();

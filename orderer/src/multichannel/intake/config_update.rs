@@ -1,6 +1,7 @@
 //! Config updates over REST: the same checks as on Broadcast, and the same chain.
 //!
-//! The update itself names the channel; the name in the header must only be there (`docs/spec/behaviour.md` §8).
+//! The channel name is taken from the update; the name in the header only has to be present (`docs/spec/behaviour.md`
+//! §8).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -20,7 +21,8 @@ use crate::multichannel::health::Health;
 use crate::multichannel::manager::Manager;
 use crate::processor::{self, ProcessError};
 
-/// How long an update waits until the chain knows which members are alive: a leader tells it after an election timeout.
+/// How long an update waits for the chain to learn which members are alive. The leader reports this after an election
+/// timeout.
 const MEMBERS_TIME_MAX: Duration = Duration::from_secs(6);
 const MEMBERS_PAUSE: Duration = Duration::from_millis(100);
 
@@ -58,7 +60,8 @@ fn invalid(error: impl Into<BoxedError>) -> UpdateError {
 }
 
 impl Manager {
-    /// Checks the config update in `envelope` and enqueues its config; ready when the chain has accepted it.
+    /// Validates the config update in `envelope` and enqueues the resulting config. Completes when the chain has
+    /// accepted it.
     pub async fn update(self: &Arc<Self>, envelope: Bytes) -> Result<Arc<ChainSupport>, UpdateError> {
         let ConfigUpdate { channel, opened } = ConfigUpdate::open(envelope)?;
         let channel = self.get(&channel).ok_or(UpdateError::NoChannel)?;
@@ -87,7 +90,7 @@ impl Manager {
         let until = Instant::now() + MEMBERS_TIME_MAX;
         loop {
             let (manager, checked, opened) = (Arc::clone(self), Arc::clone(channel), opened.clone());
-            // Policies and signatures would hold up the threads of the connections.
+            // Policy and signature checks would block the connection threads.
             let checked = tokio::task::spawn_blocking(move || manager.check_update(&checked, opened));
             let checked = checked
                 .await

@@ -1,4 +1,4 @@
-//! Hands checked envelopes to their chains, in their order, and counts them.
+//! Passes validated envelopes to their chains in order and updates the metrics.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,24 +13,24 @@ use crate::metrics::channel::Answers;
 use crate::metrics::{Counter, MessageType};
 use crate::telemetry::EnvelopeTrace;
 
-/// How long a client waits for room on the disk, or for the HSM, before it is refused.
+/// How long a client waits for free disk space or for the HSM before it is rejected.
 const FULL_DISK_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Envelopes of one channel that its chain has accepted.
 pub struct Enqueued {
     pub channel: ChannelId,
-    /// The type in their headers.
+    /// The message type in the envelope headers.
     pub kind: MessageType,
     pub count: usize,
-    /// Resolve when they are durable or lost.
+    /// Each ticket resolves when its envelope is durable or lost.
     pub tickets: Tickets,
-    /// Counts those that are answered with SUCCESS.
+    /// Counts envelopes that receive a SUCCESS response.
     pub processed: Counter,
-    /// The only one, if it is traced.
+    /// Set if the run consists of a single traced envelope.
     pub traced: Option<TracedEnvelope>,
 }
 
-/// Why a chain has not accepted envelopes. The text is what the client reads.
+/// The reason a chain did not accept envelopes. The message is returned to the client.
 #[derive(Debug, thiserror::Error)]
 enum NotEnqueued {
     #[error(transparent)]
@@ -42,7 +42,7 @@ enum NotEnqueued {
 }
 
 impl NotEnqueued {
-    /// A word for metrics.
+    /// Returns the metric label for this error.
     fn reason(&self) -> &'static str {
         match self {
             Self::Chain(EnqueueError::NotStarted) => "not_started",
@@ -55,22 +55,22 @@ impl NotEnqueued {
     }
 }
 
-/// Envelopes that follow each other, or the refusal behind them.
+/// Consecutive accepted envelopes, or the rejection that follows them.
 enum Run {
     Accepted {
         channel: ChannelId,
         chain: Arc<dyn Chain>,
         kind: MessageType,
         submissions: Vec<Submission>,
-        /// Of the only submission.
+        /// The trace of the run's only submission.
         trace: Option<EnvelopeTrace>,
     },
     Refused(Refusal, Option<EnvelopeTrace>),
 }
 
 impl Intake {
-    /// Hands a batch to its chains, and reports the results in order; a refusal is the last one. Waits while a chain is
-    /// full. False if the stream is over: after a refusal, or once `report` returns false.
+    /// Passes a batch to its chains and reports the results in order, stopping at the first rejection. Waits while a
+    /// chain is full. Returns false if the stream has ended: after a rejection, or once `report` returns false.
     pub async fn enqueue(
         &self,
         batch: CheckedBatch,
@@ -87,7 +87,7 @@ impl Intake {
         true
     }
 
-    /// Hands on a batch of one envelope.
+    /// Enqueues a batch of one envelope.
     pub(super) async fn enqueue_only(&self, batch: CheckedBatch) -> Option<Result<Enqueued, Refusal>> {
         let run = runs(batch.verdicts, batch.traces).pop()?;
         Some(self.enqueue_run(run, batch.check_time, batch.checked_at).await)
@@ -145,7 +145,7 @@ impl Intake {
         })
     }
 
-    /// Waits while the chain is full, and for a bounded time while the disk is, or the HSM fails.
+    /// Waits while the chain is full. Waits for a bounded time while the disk is full or the HSM is failing.
     async fn offer(&self, chain: &dyn Chain, submissions: Vec<Submission>) -> Result<Tickets, NotEnqueued> {
         let space = &self.node.space;
         let accepted = async {
@@ -166,7 +166,7 @@ impl Intake {
         }
     }
 
-    /// Counts the checks of envelopes that passed: one look-up without a lock for a whole run.
+    /// Records metrics for envelopes that passed validation, with one lock-free lookup per run.
     fn count_checks(&self, channel: &ChannelId, kind: MessageType, count: usize, time: Duration) -> Answers {
         let (seconds, count) = (time.as_secs_f64(), to_count(count));
         let metrics = &self.node.metrics;
@@ -175,7 +175,7 @@ impl Intake {
                 channel.validated().observe_many(seconds, count);
                 channel.taken(kind).clone()
             }
-            // It was removed a moment ago.
+            // The channel was just removed.
             None => metrics.answered(channel.as_str(), kind, Status::Success),
         };
         counted.validate.observe_many(seconds, count);
@@ -200,7 +200,7 @@ impl Intake {
     }
 }
 
-/// Ready if the HSM is found failing, for envelopes that were let in before and now wait for a chain that is full.
+/// Completes when an HSM failure is detected. Used for already admitted envelopes that are waiting on a full chain.
 async fn hsm_fault(identity: &SigningIdentity) -> SignError {
     while identity.has_external_key() {
         tokio::time::sleep(FULL_DISK_TIME_MAX).await;
@@ -215,7 +215,8 @@ fn to_count(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-/// Joins neighbours of the same chain and type. A traced envelope is a run of its own, and a refusal is the last run.
+/// Groups adjacent envelopes of the same chain and type. A traced envelope gets its own run, and a rejection is the
+/// last run.
 fn runs(verdicts: Verdicts, traces: Vec<(usize, EnvelopeTrace)>) -> Vec<Run> {
     let mut runs = Vec::with_capacity(1);
     let count = verdicts.len();

@@ -11,9 +11,9 @@
 //! |---|---|
 //! | `pool` | [`Intake`]: the threads that check the envelopes of all streams |
 //! | `check` | the Manager's checks of several batches at once |
-//! | `submission` | what is ordered for an envelope that passed |
+//! | `submission` | builds the submission for a valid envelope |
 //! | `ordered_config` | config updates that are in a block already |
-//! | `enqueue` | enqueues what passed, and counts it |
+//! | `enqueue` | enqueues and counts valid envelopes |
 //! | `traced` | traced envelopes |
 //! | `config_update` | config updates over REST |
 //!
@@ -42,13 +42,13 @@ pub use enqueue::Enqueued;
 pub use pool::{CheckError, CheckedBatch, Intake, PendingCheck};
 pub use traced::TracedEnvelope;
 
-/// The results for a batch, in its order. The first refusal is the last one.
+/// The results for a batch, in order, up to and including the first rejection.
 pub type Verdicts = Vec<Result<CheckedEnvelope, Refusal>>;
 
 /// Checks envelopes for the channels of a node.
 pub trait Checker: Send + Sync {
-    /// Checks the batches of several streams together, and reports the results of each with its index as soon as they
-    /// are known. Costs processor time.
+    /// Validates the batches of several streams together, and reports each batch's results with its index as soon as
+    /// they are known. CPU-intensive.
     fn check_all(&self, batches: &[Vec<Bytes>], now: SystemTime, report: &mut dyn FnMut(usize, Verdicts));
 
     fn check(&self, batch: Vec<Bytes>, now: SystemTime) -> Verdicts {
@@ -61,30 +61,30 @@ pub trait Checker: Send + Sync {
 /// An envelope that passed all checks.
 #[derive(Clone)]
 pub struct CheckedEnvelope {
-    /// The channel it names.
+    /// The channel named in the envelope header.
     pub channel: ChannelId,
     pub chain: Arc<dyn Chain>,
     /// The type in its header.
     pub kind: MessageType,
-    /// What the chain is to order.
+    /// The submission for the chain to order.
     pub submission: Submission,
 }
 
-/// An envelope that is not ordered.
+/// A rejected envelope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub status: Status,
     pub info: String,
-    /// The channel it names; empty if that cannot be read.
+    /// The channel named in the header; empty if the header cannot be decoded.
     pub channel: String,
     /// The type in its header, if that can be read.
     pub kind: MessageType,
-    /// A word for metrics.
+    /// The metric label.
     pub reason: &'static str,
 }
 
 impl Refusal {
-    /// The refusal of an envelope that passed its checks, and was not enqueued or was lost.
+    /// Creates the rejection for a valid envelope that was not enqueued or was lost.
     pub fn unavailable(
         channel: &ChannelId,
         kind: MessageType,

@@ -1,5 +1,5 @@
-//! Config updates that are in a block already. Clients of BFT channels bring each to all members, and to the last ones often after
-//! its block: then it does not apply any more (`docs/spec/bft.md` §3.2).
+//! Config updates that are already in a block. BFT clients send each update to all members, and it often reaches the
+//! last ones after it has been committed, when it no longer applies (`docs/spec/bft.md` §3.2).
 
 use configtx::config_block::ConfigBlock;
 use consensus::SubmissionKind;
@@ -12,7 +12,7 @@ use crate::processor::{self, ValidEnvelope, config_update};
 /// Config blocks to compare, newest first.
 const CONFIG_BLOCKS_MAX: usize = 8;
 
-/// The config envelope that `update` has led to. The chain knows it, and answers when it is offered.
+/// Returns the config envelope that `update` produced. The chain recognises it and responds when it is submitted.
 pub(super) fn find(reader: &BlockReader, update: &Envelope) -> Option<ValidEnvelope> {
     let mut newest = reader.tip().ok()??;
     for _ in 0..CONFIG_BLOCKS_MAX {
@@ -37,7 +37,7 @@ fn made_from(block: &Block, update: &Envelope) -> Option<ValidEnvelope> {
     Some(ValidEnvelope {
         envelope,
         kind: SubmissionKind::Config,
-        // It was valid under the config before it.
+        // The envelope was valid under the preceding config.
         config_seq: ConfigSeq(sequence.saturating_sub(1)),
         of_other_type: None,
     })
@@ -57,7 +57,7 @@ mod tests {
     use crate::testing::{self, bft_block, bft_client};
 
     #[test]
-    fn an_update_that_is_in_a_block_is_found_with_the_config_that_it_led_to() {
+    fn committed_update_is_found_with_its_resulting_config() {
         let disk = SimDisk::new(3);
         let index = Arc::new(MemoryIndex::default());
         let ledgers = LedgerFactory::open_on(&disk.root(), index, LedgerOptions::at("/unused")).unwrap();

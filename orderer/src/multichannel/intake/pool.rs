@@ -1,6 +1,6 @@
 //! The threads that check the envelopes of all streams.
 //!
-//! Streams do not affect each other: a bad signature refuses its own envelope, and a panic ends its own stream.
+//! Streams are isolated: a bad signature rejects only its envelope, and a panic closes only its stream.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::slice;
@@ -30,13 +30,13 @@ pub struct Intake {
 /// Why a batch was not checked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckError {
-    /// A bug, with the text of the panic.
+    /// A check panicked. Contains the panic message.
     #[error("internal error while checking: {0}")]
     Panicked(String),
-    /// Another bug.
+    /// The checker returned no result, which is a bug.
     #[error("the envelope has no verdict")]
     NoVerdict,
-    /// The threads of the pool have ended.
+    /// The pool's threads have exited.
     #[error("the checking threads have stopped")]
     Stopped,
 }
@@ -98,10 +98,10 @@ impl CheckRequest {
 }
 
 impl Intake {
-    /// Starts `threads` threads, at least one, that let `checker` check.
+    /// Starts `threads` threads (at least one) that run `checker`.
     ///
     /// # Errors
-    /// The operating system refused a thread.
+    /// Returns an error if a thread cannot be spawned.
     pub fn start(threads: usize, checker: Arc<dyn Checker>, node: Arc<NodeContext>) -> std::io::Result<Self> {
         Ok(Self {
             node,
@@ -110,7 +110,7 @@ impl Intake {
         })
     }
 
-    /// Puts a batch into the pool; waits while that has many. What passes is handed on by [`enqueue`](Self::enqueue).
+    /// Submits a batch to the pool, waiting while the pool is full. Pass the result to [`enqueue`](Self::enqueue).
     pub async fn check(&self, batch: Vec<Bytes>, parent: Option<TraceParent>) -> PendingCheck<CheckedBatch> {
         let traces = self.sample(batch.len(), parent);
         let slot = Arc::clone(&self.slots).acquire_owned().await;
@@ -144,14 +144,14 @@ impl Intake {
             // A chain may have to wait, and uses the timers of the runtime.
             let _entered = runtime.enter();
             if enqueuing.as_mut().now_or_never().is_none() {
-                // The thread has others to check.
+                // Free this thread to check other envelopes.
                 tokio::spawn(enqueuing);
             }
         });
         pending.result().await
     }
 
-    /// Never waits: callers limit what is in the pool.
+    /// Never blocks: callers bound the number of queued batches.
     fn put(
         &self,
         envelopes: Vec<Bytes>,
@@ -206,7 +206,7 @@ fn check(
         }
     };
     let checking = || checker.check_all(batches, SystemTime::now(), &mut report);
-    // Results of a batch that is half done are dropped with it.
+    // Results of a partially checked batch are discarded.
     catch_unwind(AssertUnwindSafe(checking)).map_err(|panic| CheckError::Panicked(panic_text(&*panic)))
 }
 
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_the_error_of_one_stream_and_the_others_get_their_verdicts() {
+    fn panic_fails_only_its_own_stream() {
         let (gathered, pending): (Vec<_>, Vec<_>) = ["a", "panic", "b"].map(queued).into_iter().unzip();
         check_together(&Echo, gathered);
         let results = pending.into_iter().map(|pending| {

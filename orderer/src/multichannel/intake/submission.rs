@@ -1,4 +1,4 @@
-//! What is ordered for an envelope that passed the checks: itself, or the config that an update leads to.
+//! Builds the submission for a valid envelope: the envelope itself, or the config that results from an update.
 
 use std::time::SystemTime;
 
@@ -11,7 +11,7 @@ use crate::processor::config_update::AdmittedUpdate;
 use crate::processor::{ProcessError, Proposer, ValidEnvelope, Verdict};
 
 impl Manager {
-    /// Refuses everything once the node stops, and while its disks have little room or its HSM fails.
+    /// Rejects all envelopes during shutdown, while disk space is low, and while the HSM is failing.
     pub(super) fn check_open(&self) -> Result<(), ProcessError> {
         if self.is_closed() {
             let reason = "the node is stopping".to_owned();
@@ -28,7 +28,7 @@ impl Manager {
         Ok(())
     }
 
-    /// What `chain` is to order for an envelope that passed the checks.
+    /// Builds the submission to `chain` for a valid envelope.
     pub(super) fn submission(
         &self,
         chain: &dyn Chain,
@@ -52,7 +52,7 @@ impl Manager {
         })
     }
 
-    /// The config envelope of an update that another member has already brought into a block.
+    /// Returns the config envelope for an update that another member has already committed.
     fn ordered_config(&self, update: &AdmittedUpdate) -> Option<ValidEnvelope> {
         let bundle = update.bundle();
         let channel = self.get(bundle.channel_id().as_str());
@@ -60,8 +60,8 @@ impl Manager {
         ordered_config::find(channel.view()?.reader(), update.envelope())
     }
 
-    /// Makes the config envelope. If it fails only because it is not known yet which members are alive, the update can
-    /// be tried again.
+    /// Creates the config envelope. If this fails only because the live members are not known yet, the update can be
+    /// retried.
     fn propose_config(
         &self,
         update: &AdmittedUpdate,
@@ -84,7 +84,7 @@ impl Manager {
 }
 
 impl NodeContext {
-    /// The context in which this node makes or checks a config.
+    /// Returns the context in which this node creates or validates a config.
     pub(in crate::multichannel) fn proposer<'a>(
         &'a self,
         members: &'a Members,
@@ -99,7 +99,7 @@ impl NodeContext {
         }
     }
 
-    /// Makes a config envelope of this node from an update.
+    /// Creates this node's config envelope from an update.
     pub(in crate::multichannel) fn propose_config(
         &self,
         update: &AdmittedUpdate,

@@ -1,4 +1,4 @@
-//! Traced envelopes. Each is enqueued by itself, so that its ticket is known.
+//! Traced envelopes. Each is enqueued individually so that its ticket is known.
 
 use consensus::{TicketError, Tickets};
 use futures::StreamExt as _;
@@ -14,7 +14,7 @@ pub struct TracedEnvelope {
 }
 
 impl TracedEnvelope {
-    /// Ends the trace when the envelope is durable or lost, and waits for that on a task of its own.
+    /// Spawns a task that finishes the trace when the envelope is durable or lost.
     pub fn finish_later(self, mut tickets: Tickets) {
         let outcome = async move { outcome(tickets.next().await.as_ref()) };
         self.telemetry.finish_later(self.trace, self.channel, outcome);

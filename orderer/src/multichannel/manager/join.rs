@@ -1,4 +1,4 @@
-//! Joining a channel, by a request or by a join file at the start.
+//! Joins a channel, on request or from a join file at startup.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -26,19 +26,19 @@ pub struct JoinedChannel {
     pub channel: Arc<ChainSupport>,
     /// This node's role by the join block.
     pub role: ConfiguredRole,
-    /// It began by fetching the blocks up to the join block, and may be further by now.
+    /// True if the node started by fetching the blocks up to the join block. It may have progressed since.
     pub follows_first: bool,
 }
 
 impl Manager {
-    /// Joins the channel of `join`. Ready when that survives a crash and chain or follower has started.
+    /// Joins the channel of `join`. Completes when the join is durable and the chain or follower has started.
     pub async fn join(self: &Arc<Self>, join: Block) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
         self.join_checked(join, None).await
     }
 
-    /// The same with a ledger that begins at block `at`, or else at the newest one. Nothing is stored before that block is proven,
-    /// and then everything in one step: a crash leaves the whole join or nothing.
+    /// Joins with a ledger that starts at block `at`, or at the latest block by default. Nothing is stored until that
+    /// block is verified, and then everything is stored atomically.
     pub async fn join_recent(
         self: &Arc<Self>,
         join: Block,
@@ -49,7 +49,7 @@ impl Manager {
         let block = JoinBlock::read(&join.block).map_err(JoinError::invalid)?;
         let recent = self.node.cluster.fetch_recent(block, at).await;
         let recent = recent.map_err(JoinError::refused)?;
-        // A chain of which nothing would be left out stays one that older programs can open.
+        // If no block would be omitted, keep the ledger in a format that older versions can open.
         let has_gaps = std::iter::zip(0.., &recent.blocks).any(|(place, block)| block.number().0 != place);
         self.join_checked(join, has_gaps.then_some(recent)).await
     }
@@ -72,7 +72,7 @@ impl Manager {
         join: CheckedJoin,
         recent: Option<RecentBlocks>,
     ) -> Result<JoinedChannel, JoinError> {
-        // Before the lock as well, which a removal holds to its end.
+        // Also check before taking the lock, which a removal holds until it completes.
         self.check_joinable(&join.channel)?;
         let _one_at_a_time = self.changing.lock().await;
         self.check_joinable(&join.channel)?;
@@ -102,12 +102,12 @@ impl Manager {
         })
     }
 
-    /// Needs no join file: the ledger has a config from its first moment.
+    /// No join file is needed, because the ledger is created with a config.
     fn join_at_tip(&self, name: &ChannelId, recent: &RecentBlocks) -> Result<JoinedChannel, JoinError> {
         let role = self.node.role(&recent.config).map_err(JoinError::refused)?;
         if role == ConfiguredRole::Alone {
             let reason =
-                "a solo channel cannot be joined at a recent block: two nodes would order it, each by itself";
+                "cannot join a solo channel at a recent block: two nodes would order it independently";
             return Err(JoinError::refused(reason));
         }
         let (single, consecutive) = recent.split();
@@ -124,7 +124,7 @@ impl Manager {
         })
     }
 
-    /// Keeps the channel that `open` returns, or undoes the join if it cannot run.
+    /// Registers the channel that `open` returns, or rolls back the join if the channel cannot run.
     fn open_joined(
         &self,
         name: &ChannelId,
@@ -143,14 +143,14 @@ impl Manager {
         Ok(channel)
     }
 
-    /// Opens the channel. A genesis block is in its ledger then, durable.
+    /// Opens the channel. If the join block is a genesis block, it is durable in the ledger on return.
     pub(super) fn join_ledger(
         &self,
         channel: &ChannelId,
         join: &CheckedJoin,
     ) -> Result<Arc<ChainSupport>, JoinError> {
         if join.channel != *channel {
-            let reason = format!("it is for channel {}", join.channel);
+            let reason = format!("the block belongs to channel {}", join.channel);
             return Err(JoinError::invalid(reason));
         }
         let mut store = self.ledgers.open_channel(channel).map_err(JoinError::internal)?;
@@ -165,7 +165,7 @@ impl Manager {
         Ok(ChainSupport::open(channel.clone(), store, Some(join), &self.node))
     }
 
-    /// Cleans up after a failed join; the next start does what fails now.
+    /// Cleans up after a failed join. Any step that fails is retried at the next start.
     fn undo_join(&self, channel: &ChannelId, keeps_ledger: bool) {
         self.node.metrics.forget_channel(channel);
         let removed = if keeps_ledger {
@@ -174,7 +174,7 @@ impl Manager {
             self.remove_ledger(channel)
         };
         if let Err(error) = removed {
-            tracing::warn!(target: LOGGER, "channel {channel}: cleaning up a failed join: {error}");
+            tracing::warn!(target: LOGGER, "channel {channel}: cannot clean up after a failed join: {error}");
         }
     }
 }
@@ -189,7 +189,7 @@ fn put_genesis(store: &mut BlockStore, join: &Block) -> Result<(), JoinError> {
     let first = store.reader().get(BlockNumber::GENESIS);
     let first = first.map_err(JoinError::internal)?;
     if first.is_none_or(|first| first.hash() != genesis.hash()) {
-        let reason = "the channel's ledger begins with another block";
+        let reason = "the channel's ledger starts with a different block";
         return Err(JoinError::refused(reason));
     }
     Ok(())

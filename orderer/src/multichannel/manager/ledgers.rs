@@ -1,12 +1,12 @@
-//! Opening ledgers at the start, also those of which a part is damaged or gone.
+//! Opens ledgers at startup, including partly corrupt or missing ones.
 //!
-//! | found | what happens |
+//! | state | action |
 //! |---|---|
-//! | damaged blocks, and intact ones behind them | the channel runs, and they are [repaired](crate::multichannel::repair) |
-//! | the newest blocks are damaged or gone | if other orderers have the channel, they are cut off and fetched again |
-//! | no block, but a copy of the newest config block | if others have the channel, it is joined again with that |
-//! | no block, but the index or a consenter's log knows some | the channel is quarantined until it is joined again |
-//! | none of these | what a crash during a join or a removal leaves: it is removed |
+//! | corrupt blocks followed by intact ones | the channel runs, and the blocks are [repaired](crate::multichannel::repair) |
+//! | the latest blocks are corrupt or missing | if other orderers have the channel, the blocks are truncated and fetched again |
+//! | no block, but a copy of the latest config block | if other orderers have the channel, it is rejoined with that copy |
+//! | no block, but the index or a consenter's log records some | the channel is quarantined until it is rejoined |
+//! | none of these | left over from a crash during a join or removal; the ledger is removed |
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::multichannel::health::Health;
 use crate::multichannel::join_files::JoinFile;
 
 impl Manager {
-    /// Quarantines the channels that had blocks and have none any more, unless they are being joined.
+    /// Quarantines channels that have lost all their blocks, unless they are being joined.
     pub(super) fn report_lost(&self, joined: &HashSet<ChannelId>) {
         let known = self.ledgers.channels();
         let consenters = self.node.consenters.consenters();
@@ -34,7 +34,7 @@ impl Manager {
         let in_logs = in_logs.filter(|channel| !known.contains(channel));
         let in_index = self.ledgers.lost_channels().into_iter();
         let in_index = in_index.map(|(channel, height)| (channel, format!("{height} blocks")));
-        // The index also says how many there were.
+        // The index also records the block count.
         let lost = in_logs.map(|channel| (channel, "blocks".to_owned()));
         let lost: BTreeMap<_, _> = lost.chain(in_index).collect();
         for (channel, blocks) in lost {
@@ -42,15 +42,15 @@ impl Manager {
                 continue;
             }
             let reason = format!(
-                "its {blocks} are gone from this node's disk{NEXT}join it again here, with any config block of it: \
-                 ordain channel join"
+                "its {blocks} are gone from this node's disk{NEXT}rejoin the channel on this node with any \
+                 of its config blocks: ordain channel join"
             );
             self.keep(&ChainSupport::quarantined(channel.clone(), &self.node, &reason));
             self.lost.lock().insert(channel);
         }
     }
 
-    /// Opens one ledger; none if there is nothing in it.
+    /// Opens one ledger. Returns `None` if it is empty.
     pub(super) fn open_ledger(&self, channel: &ChannelId) -> Option<Arc<ChainSupport>> {
         let opened = self.ledgers.open_channel(channel);
         match opened.or_else(|error| self.open_without_newest(channel, error)) {
@@ -70,7 +70,7 @@ impl Manager {
         }
     }
 
-    /// Cuts off the newest blocks, which are damaged or gone, if other orderers have the channel: they send them again.
+    /// Truncates the corrupt or missing latest blocks if they can be fetched again from other orderers.
     fn open_without_newest(
         &self,
         channel: &ChannelId,
@@ -82,11 +82,11 @@ impl Manager {
         if !is_mended {
             return Err(error);
         }
-        tracing::error!(target: LOGGER, "{error}; what is missing from there on is fetched from other orderers");
+        tracing::error!(target: LOGGER, "{error}; fetching the missing blocks from other orderers");
         self.ledgers.open_channel(channel)
     }
 
-    /// The newest config block, by its second copy, if other orderers have the channel.
+    /// Returns the backup copy of the latest config block, if other orderers have the channel.
     fn config_of_others(&self, channel: &ChannelId) -> Option<Block> {
         let block = self.ledgers.config_copy(channel)?.decode().ok()?;
         let bundle = Bundle::from_block(&block).ok()?;
@@ -112,7 +112,7 @@ impl Manager {
         None
     }
 
-    /// With a join file, so that a crash does not end it.
+    /// Rejoins using a join file, so that the join survives a crash.
     fn join_again(&self, channel: &ChannelId, block: Block) -> Arc<ChainSupport> {
         let saved = self.joins.save(channel, &Bytes::from(block.encode_to_vec()));
         if let Err(error) = saved {
@@ -124,7 +124,7 @@ impl Manager {
         })
     }
 
-    /// Quarantines a channel whose ledger does not open. The blocks before a damage are served.
+    /// Quarantines a channel whose ledger cannot be opened. Blocks before the corruption are still served.
     fn open_damaged(&self, channel: &ChannelId, error: &ledger::OpenError) -> Arc<ChainSupport> {
         let reader = error
             .damage()
@@ -139,7 +139,7 @@ impl Manager {
         match self.ledgers.remove(channel) {
             Ok(()) => tracing::info!(target: LOGGER, "channel {channel}: removed an empty ledger"),
             Err(error) => {
-                tracing::warn!(target: LOGGER, "channel {channel}: ledger is empty and stays: {error}");
+                tracing::warn!(target: LOGGER, "channel {channel}: cannot remove the empty ledger: {error}");
             }
         }
     }

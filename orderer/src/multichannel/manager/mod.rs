@@ -3,8 +3,8 @@
 //! | module | holds |
 //! |---|---|
 //! | `start` | opening the data folder, and every channel in it |
-//! | `ledgers` | opening ledgers, also those of which a part is damaged or gone |
-//! | `join` | joining, by a request or by a join file at the start |
+//! | `ledgers` | opening ledgers, including partly corrupt or missing ones |
+//! | `join` | joining, on request or from a join file at startup |
 //! | `remove` | removing a channel with its blocks |
 
 mod join;
@@ -54,9 +54,9 @@ pub struct Manager {
     channels: ArcSwap<Channels>,
     /// Locked while a channel is joined or removed.
     changing: Mutex<()>,
-    /// Channels that had blocks and have none any more. They can be joined again as they are.
+    /// Channels that have lost all their blocks. They can be rejoined without being removed first.
     lost: SyncMutex<HashSet<ChannelId>>,
-    /// Channels whose removal is under way.
+    /// Channels that are being removed.
     removing: SyncMutex<HashSet<ChannelId>>,
     /// True once every envelope is refused.
     is_closed: AtomicBool,
@@ -68,7 +68,7 @@ impl Manager {
         self.channels.load().get(channel).cloned()
     }
 
-    /// All channels as they are now, for many look-ups in a row.
+    /// Returns a snapshot of all channels, for repeated lookups.
     pub fn channels(&self) -> Arc<Channels> {
         self.channels.load_full()
     }
@@ -91,7 +91,7 @@ impl Manager {
         &self.node
     }
 
-    /// Removes a channel's ledger and all else that is kept of it, durably.
+    /// Durably removes a channel's ledger and all its other stored data.
     fn remove_ledger(&self, channel: &ChannelId) -> Result<(), CleanupError> {
         let forget = |channel: &ChannelId| forget_rest(channel, &self.joins, &self.node);
         let began = Instant::now();
@@ -143,7 +143,7 @@ impl Manager {
         self.node.configs.send_modify(|count| *count += 1);
     }
 
-    /// The TLS authorities of all organisations of all channels, each once, in DER.
+    /// Returns the distinct TLS CA certificates of all organisations in all channels, in DER.
     pub fn tls_authorities(&self) -> BTreeSet<Bytes> {
         let channels = self.channels();
         let rules = channels
@@ -166,7 +166,7 @@ impl Manager {
         self.is_closed.load(Ordering::Acquire)
     }
 
-    /// Stops all chains; ready when everything they accepted is durable.
+    /// Stops all chains. Completes when all accepted envelopes are durable.
     pub async fn halt(&self) {
         let channels = self.channels();
         join_all(channels.values().map(|channel| channel.halt())).await;
@@ -179,13 +179,13 @@ impl Receivers for Manager {
     }
 }
 
-/// Logs what was repaired when a ledger was opened.
+/// Logs the repairs made while opening a ledger.
 fn log_recovery(channel: &ChannelId, recovery: &Recovery) {
     if let Some(TornTail { file, offset, bytes }) = &recovery.torn {
         let file = file.display();
         tracing::warn!(
             target: LOGGER,
-            "channel {channel}: removed {bytes} bytes of an incomplete write from {file}, from byte {offset} on"
+            "channel {channel}: removed {bytes} bytes of an incomplete write from {file}, starting at byte {offset}"
         );
     }
     if recovery.reindexed > 0 {
@@ -194,7 +194,7 @@ fn log_recovery(channel: &ChannelId, recovery: &Recovery) {
     }
 }
 
-/// Deletes what is kept of a removed channel beside its ledger. May be done twice.
+/// Deletes a removed channel's data other than its ledger. Idempotent.
 fn forget_rest(channel: &ChannelId, joins: &JoinFiles, node: &NodeContext) -> Result<(), CleanupError> {
     for consenter in node.consenters.consenters() {
         consenter
@@ -209,7 +209,7 @@ fn forget_rest(channel: &ChannelId, joins: &JoinFiles, node: &NodeContext) -> Re
 struct Panic(String);
 
 fn catch_panic<T>(open: impl FnOnce() -> T) -> Result<T, Panic> {
-    // The closure shares only the ledger factory with others, whose lock is taken for whole steps.
+    // The closure shares only the ledger factory, whose lock is held for complete operations.
     catch_unwind(AssertUnwindSafe(open)).map_err(|panic| Panic(panic_text(&*panic)))
 }
 

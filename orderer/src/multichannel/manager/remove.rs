@@ -23,7 +23,7 @@ use crate::multichannel::health::Health;
 use crate::multichannel::view::View;
 
 impl Manager {
-    /// Removes `channel`; ready when nothing of it is left.
+    /// Removes `channel`. Completes when all its data is deleted.
     pub async fn remove(self: &Arc<Self>, channel: ChannelId) -> Result<(), RemoveError> {
         if self.get(channel.as_str()).is_none() {
             return Err(RemoveError::NoChannel);
@@ -43,10 +43,10 @@ impl Manager {
             .map_err(|error| RemoveError::Failed(cause(error)))?
     }
 
-    /// Lets the consenters keep what they owe to other nodes, which may go on with the channel.
+    /// Lets the consenters retain the data that the channel's remaining nodes may still need.
     fn retire(&self, channel: &ChainSupport) -> Result<(), CleanupError> {
         let Some(chain) = channel.view().and_then(|view| removed_chain(view)) else {
-            return Ok(()); // nothing identifies it
+            return Ok(()); // the chain cannot be identified
         };
         for consenter in self.node.consenters.consenters() {
             consenter
@@ -69,7 +69,7 @@ impl Manager {
             .await
             .is_err()
         {
-            // It may wait for room on the disk, which this removal makes.
+            // The channel may be waiting for disk space, which this removal frees.
             tracing::warn!(target: LOGGER, "channel {name} did not stop in time, and is removed anyway");
             channel.abandon_writes();
         }
@@ -107,7 +107,8 @@ fn removed_chain(view: &View) -> Option<RemovedChain> {
     })
 }
 
-/// The hash of a block, which the next one has as well if this one is damaged. None if there is no such block.
+/// Returns a block's hash, taken from the next block if this one is corrupt. Returns `None` if the block does not
+/// exist.
 fn hash_of(reader: &BlockReader, number: BlockNumber) -> Result<Option<Hash>, ReadError> {
     reader.get(number).map_or_else(
         |damage| {

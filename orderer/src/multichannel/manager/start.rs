@@ -20,7 +20,7 @@ use crate::multichannel::join_block::CheckedJoin;
 use crate::multichannel::join_files::{JoinFile, JoinFiles};
 use crate::multichannel::node_context::NodeContext;
 
-/// How long a locked data folder is tried again.
+/// How long to retry opening a locked data folder.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 const LOCK_PAUSE: Duration = Duration::from_millis(50);
 /// Threads that open channels at the start.
@@ -29,7 +29,7 @@ const OPENERS_MAX: usize = 8;
 /// Why the data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// A folder or the index of the ledgers.
+    /// A ledger folder or the ledger index cannot be opened.
     #[error(transparent)]
     Ledgers(#[from] FactoryError),
     /// The folder of the join files.
@@ -56,17 +56,17 @@ impl StoredChannel {
     }
 }
 
-/// A function, so that the lock is released before the channel is opened.
+/// A separate function, so that the lock is released before the channel is opened.
 fn pop(to_open: &SyncMutex<VecDeque<StoredChannel>>) -> Option<StoredChannel> {
     to_open.lock().pop_front()
 }
 
 impl Manager {
-    /// Opens the data folder: finishes removals and joins, then opens every channel and starts its chain or follower. A
-    /// channel that cannot run is quarantined, and the others go on.
+    /// Opens the data folder: completes pending removals and joins, then opens every channel and starts its chain or
+    /// follower. A channel that cannot run is quarantined without affecting the others.
     ///
-    /// Reads the disk on the calling thread and a few of its own. Must be called within a `tokio` runtime, which then
-    /// runs the chains.
+    /// Performs blocking I/O on the calling thread and a few helper threads. Must be called within a `tokio` runtime,
+    /// which then runs the chains.
     pub fn open(options: &LedgerOptions, node: NodeContext) -> Result<Self, OpenError> {
         let location = options.location.clone();
         let unusable = |source| joins_error(&location, source);
@@ -88,7 +88,7 @@ impl Manager {
         Ok(manager)
     }
 
-    /// Opens all channels, several at a time: each waits for the disk most of the time.
+    /// Opens all channels in parallel, since opening is I/O-bound.
     fn open_all(&self, join_files: Vec<JoinFile>) {
         let mut to_open: VecDeque<_> = join_files.into_iter().map(StoredChannel::Join).collect();
         let joined: HashSet<_> = to_open.iter().map(|one| one.channel().clone()).collect();
@@ -110,7 +110,7 @@ impl Manager {
         };
         std::thread::scope(|scope| {
             for _ in 1..threads {
-                // If it cannot start, the others do its share.
+                // If a thread cannot be spawned, the other threads do its work.
                 let _ = std::thread::Builder::new()
                     .name("open".to_owned())
                     .spawn_scoped(scope, work);
@@ -130,7 +130,8 @@ impl Manager {
         opened.unwrap_or_else(|panic| Some(ChainSupport::quarantined(channel, &self.node, &panic)))
     }
 
-    /// Finishes a join that a crash, or an operator, has left as a file. A channel that has blocks does not need a damaged one.
+    /// Completes a join from a file left by a crash or an operator. A corrupt join file is ignored if the channel has
+    /// blocks.
     fn join_or_open(&self, file: JoinFile) -> Arc<ChainSupport> {
         let channel = file.channel.clone();
         let joined = self.try_join(file);
@@ -208,7 +209,7 @@ fn open_ledgers(
     retry_while_locked(open, |error| matches!(error, FactoryError::Locked { .. }))
 }
 
-/// Tries again for a while: a process that was stopped a moment ago may still have the lock.
+/// Retries for a limited time, because a process that was just stopped may still hold the lock.
 pub(crate) fn retry_while_locked<T, E>(
     open: impl Fn() -> Result<T, E>,
     is_locked: impl Fn(&E) -> bool,

@@ -1,4 +1,4 @@
-//! Reads all blocks slowly, to find damage before a reader does (`FileLedger.CheckRate`).
+//! Slowly scans all blocks to detect corruption before a reader does (`FileLedger.CheckRate`).
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -10,35 +10,35 @@ use protos::{BlockNumber, ChannelId};
 use crate::multichannel::Manager;
 use crate::multichannel::view::View;
 
-/// About how many bytes are read at once,
+/// Approximate number of bytes read per step.
 const STEP_BYTES: u64 = 256 << 10;
-/// and of how many blocks at most.
+/// Maximum number of blocks read per step.
 const STEP_BLOCKS_MAX: usize = 256;
 /// Shortest pause between two steps.
 const STEP_PAUSE_MIN: Duration = Duration::from_millis(50);
-/// How long a round over all channels takes at least: a small ledger is not read all the time.
+/// Minimum duration of a round over all channels, so that a small ledger is not read continuously.
 const ROUND_TIME_MIN: Duration = Duration::from_hours(24);
-/// How often a node without channels looks for some.
+/// Polling interval while the node has no channels.
 const NO_CHANNELS_PAUSE: Duration = Duration::from_mins(1);
 
-/// Goes round all channels. No place is kept over a restart: a round begins at a random block of each chain, so that long
-/// ones are read whole even if the node restarts often.
+/// Scans all channels in turn. The position is not persisted: each round starts at a random block of each chain, so
+/// that long chains are covered even if the node restarts often.
 pub(super) struct BlockCheck {
-    /// Bytes a second; 0: nothing is read.
+    /// Bytes per second; 0 disables the scan.
     rate: u64,
     due: Instant,
-    /// The next round begins then, at the earliest.
+    /// Earliest start of the next round.
     next_round: Instant,
     /// Channels that are still to be read in this round.
     channels: VecDeque<ChannelId>,
     current: Option<ScanCursor>,
 }
 
-/// What is left to read of a channel.
+/// The remaining blocks to read in a channel.
 struct ScanCursor {
     channel: ChannelId,
     next: BlockNumber,
-    /// How many blocks.
+    /// Number of blocks left.
     left: u64,
 }
 
@@ -59,7 +59,7 @@ impl BlockCheck {
         (self.rate > 0).then_some(self.due)
     }
 
-    /// Reads some blocks, if that is due. Whoever watches the channel's damage learns what cannot be read.
+    /// Reads some blocks if a step is due. Unreadable blocks are reported to the channel's corruption tracker.
     pub(super) fn step(&mut self, manager: &Weak<Manager>) {
         let now = Instant::now();
         if self.rate == 0 || now < self.due {
@@ -74,7 +74,7 @@ impl BlockCheck {
         self.current = (rest.left > 0).then_some(rest);
     }
 
-    /// What to read now. Holds no channel, since that may be removed meanwhile.
+    /// Returns the next blocks to read. Does not keep the channel open, since it may be removed concurrently.
     fn next(&mut self, manager: &Manager, now: Instant) -> Option<(ScanCursor, Arc<View>)> {
         if self.current.is_none() && self.channels.is_empty() {
             if now < self.next_round {
@@ -107,7 +107,7 @@ impl BlockCheck {
 }
 
 impl ScanCursor {
-    /// Reads until a step is full; how many bytes.
+    /// Reads one step's worth of blocks and returns the number of bytes read.
     fn read(&mut self, reader: &BlockReader) -> u64 {
         let (height, mut bytes) = (reader.height().next_number(), 0);
         let (first, kept) = (reader.first(), reader.kept());
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_reads_each_block_once_wherever_it_begins_and_a_little_at_a_time() {
+    fn round_reads_each_block_once_in_small_steps() {
         let folder = tempfile::tempdir().unwrap();
         let factory = LedgerFactory::open(LedgerOptions::at(folder.path())).unwrap();
         let channel = ChannelId::parse("ch").unwrap();

@@ -1,4 +1,4 @@
-//! The ledger up to a gap, as the fetch of the missing blocks sees it.
+//! Presents the ledger up to a gap to the task that fetches the missing blocks.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ impl GapFetch<'_> {
         let (ended, result) = oneshot::channel();
         self.runtime.spawn(async move {
             let fetched = fetching.await;
-            // Fails if the node has ended.
+            // Fails if the node has shut down.
             let _ = ended.send(fetched);
         });
         while let Some((block, written)) = received.blocking_recv() {
@@ -70,7 +70,7 @@ struct GapFiller {
 
 struct End {
     tip: Tip,
-    /// The config in force there, and its block; none before block 0.
+    /// The config at the tip and its block number; `None` before block 0.
     config: Option<(BlockNumber, Arc<Bundle>)>,
 }
 
@@ -132,7 +132,7 @@ impl Appender for GapFiller {
     fn config_block(&self) -> Result<BlockNumber, WriteError> {
         let end = self.end.lock();
         let config = end.config.as_ref().map(|(number, _)| *number);
-        config.ok_or_else(|| write_error(end.tip.next(), "no config is in force".to_owned()))
+        config.ok_or_else(|| write_error(end.tip.next(), "there is no current config".to_owned()))
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ReadError> {
@@ -151,7 +151,7 @@ impl Appender for GapFiller {
             end.config = config.map(|config| (number, config)).or(end.config.take());
         }
         let (written, outcome) = oneshot::channel();
-        // Fails if the repair has ended, which the outcome tells.
+        // Fails if the repair has ended, which the outcome reports.
         let _ = self.blocks.send((block, written));
         async move {
             let outcome = outcome.await.unwrap_or(Err(RepairError::Ended));

@@ -1,16 +1,16 @@
-//! Replaces blocks that cannot be read by those of the archive or of other orderers, while their channels go on.
+//! Replaces unreadable blocks with copies from the archive or other orderers, while the channels keep running.
 //!
 //! ```text
 //! readers, start, `check` ── DamagedBlocks ──> RepairTask ── gap ──> ClusterServices::fetch_gap ── verified blocks ──┐
 //!                                                  └──> ledger::SegmentRepair <── GapFiller ────────────────────────┘
 //! ```
 //!
-//! One thread does this for all channels of a node, one file after another, so it costs little.
+//! A single thread repairs all channels of a node, one file at a time, which keeps the overhead low.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `check` | reads all blocks slowly, to find damage before a reader does |
-//! | `filler` | the ledger as the fetch of a gap sees it |
+//! | `check` | slowly scans all blocks to detect corruption early |
+//! | `filler` | the ledger view used to fetch a gap |
 
 mod check;
 mod filler;
@@ -36,17 +36,17 @@ use crate::cluster::catchup::verifier::Anchor;
 use check::BlockCheck;
 pub(super) use filler::GapFetch;
 
-/// When a repair that has failed is tried again, unless a reader asks for the block before. The pause doubles each time, since
-/// a try may copy a whole file.
+/// Delay before a failed repair is retried, unless a reader requests the block sooner. The delay doubles each time,
+/// since an attempt may copy a whole file.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_mins(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_hours(1);
 /// How long repairs of one channel may fail before the other channels have their turn.
 const FAILURES_TIME_MAX: Duration = Duration::from_secs(10);
-/// How often the thread checks whether the node has ended.
+/// How often the thread checks whether the node has shut down.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Repairs blocks until the channels are dropped, and reads `check_rate` bytes of them a second to find damage; 0: none.
-/// Must be called within a `tokio` runtime. Uses a thread: a disk that hangs must block nothing else.
+/// Repairs blocks until the channels are dropped, and scans `check_rate` bytes per second for corruption (0 disables
+/// the scan). Must be called within a `tokio` runtime. Uses a dedicated thread so that a hung disk blocks nothing else.
 pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     let task = RepairTask {
         signal: manager.node().damage.clone(),
@@ -56,12 +56,12 @@ pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     let check = BlockCheck::new(check_rate);
     let work = move || task.run(check);
     if let Err(error) = Task::permanent("repair").spawn_thread(work) {
-        tracing::warn!(target: LOGGER, "damaged blocks are not repaired: no thread could start: {error}");
+        tracing::warn!(target: LOGGER, "cannot spawn the repair thread, so corrupt blocks will not be repaired: {error}");
     }
 }
 
 struct RepairTask {
-    /// Weak: the end of the node waits until the Manager is dropped.
+    /// Weak, because shutdown waits until the manager is dropped.
     manager: Weak<Manager>,
     signal: RepairSignal,
     runtime: Handle,
@@ -99,7 +99,7 @@ impl RepairTask {
     }
 }
 
-/// What the repair of one channel needs. It does not keep the channel open: that may be removed meanwhile.
+/// The state needed to repair one channel. Does not keep the channel open, since it may be removed concurrently.
 struct ChannelRepair {
     view: Arc<View>,
     ledger: Weak<ChannelLedger>,
@@ -123,7 +123,7 @@ impl ChannelRepair {
         })
     }
 
-    /// False if a block is left.
+    /// Returns false if any block remains unrepaired.
     fn run(&self) -> bool {
         let channel = self.view.reader().channel();
         repair_each(channel, self.view.damage(), FAILURES_TIME_MAX, |number| {
@@ -131,8 +131,8 @@ impl ChannelRepair {
         })
     }
 
-    /// Replaces all blocks that cannot be read in the file of block `number`. Answers the first block of the file and the
-    /// one behind it.
+    /// Replaces all unreadable blocks in the file that contains block `number`. Returns the file's first block and the
+    /// first block after the file.
     fn repair(&self, number: BlockNumber) -> Result<(BlockNumber, BlockNumber), RepairError> {
         let reader = self.view.reader();
         if let Ok(_) | Err(ReadError::Pruned { .. }) = reader.check(number) {
@@ -167,7 +167,7 @@ impl ChannelRepair {
         }
     }
 
-    /// This node's own copy of a block: in memory, the second one on disk, or in the archive.
+    /// Returns this node's own copy of a block, from memory, the backup copy on disk, or the archive.
     fn copy(&self, number: BlockNumber) -> Option<SealedBlock> {
         let archived = || self.view.retention().read(number, 1).pop();
         self.view.reader().copy(number).or_else(archived)
@@ -177,7 +177,7 @@ impl ChannelRepair {
         self.ledger.upgrade().ok_or(RepairError::ChannelStopped)
     }
 
-    /// Of some blocks this node has another copy; the others come from other orderers.
+    /// Fills a gap from local copies where they exist, and otherwise from other orderers.
     fn fill(&self, repair: &mut SegmentRepair, gap: Gap) -> Result<(), RepairError> {
         let reader = self.view.reader();
         while repair.next_number() < gap.end {
@@ -203,7 +203,7 @@ impl ChannelRepair {
         let others = self.others.as_ref().ok_or(RepairError::NoOthers)?;
         let reader = self.view.reader();
         let through = BlockNumber(gap.end.0.saturating_sub(1));
-        // If the block behind cannot be read either, it is fetched later and must link to this one.
+        // If the next block is also unreadable, it is fetched later and must link to this one.
         let behind = reader.get(gap.end).ok().flatten();
         let anchor = behind.and_then(|behind| {
             Some(Anchor {
@@ -227,8 +227,8 @@ impl ChannelRepair {
     }
 }
 
-/// Calls `repair` with one damaged block after another, until all are repaired or have failed, or failures have taken
-/// `time_max`. False if a block is left. Clients can ask for that as often as they like, so the same failure is logged once.
+/// Calls `repair` for each corrupt block until all are repaired or have failed, or failures have taken `time_max`.
+/// Returns false if any block remains. Clients can trigger repairs at will, so a repeated failure is logged only once.
 fn repair_each(
     channel: &ChannelId,
     damage: &DamagedBlocks,
@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failing_repairs_of_one_channel_end_in_time_and_each_block_has_its_turn() {
+    fn failing_repairs_time_out_and_rotate_through_blocks() {
         let channel = ChannelId::parse("ch").unwrap();
         let damage = DamagedBlocks::new(RepairSignal::default());
         for number in [3, 5, 9] {

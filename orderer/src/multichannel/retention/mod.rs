@@ -7,11 +7,11 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `plan` | which segments may go; pure |
+//! | `plan` | decides which segments may be pruned; pure |
 //! | `pruning` | one turn of work on one channel |
 //! | `upkeep` | the part of a turn that checks the archive, writes to it and restores it |
 //! | `scan` | reads all archived objects slowly |
-//! | `task` | the thread that gives the channels their turns |
+//! | `task` | the thread that schedules the channels' turns |
 //!
 //! Decision: `docs/adr/028-old-blocks-go-to-an-archive.md`.
 
@@ -42,19 +42,19 @@ pub use pruning::{PruneError, PruneReport, PruneRequest, Pruning};
 pub use task::start;
 pub use upkeep::Acceptance;
 
-/// Reads from the archive at a time. They have their own bound: a slow archive must not delay readers of the disk.
+/// Maximum concurrent archive reads. The limit is separate so that a slow archive does not delay disk reads.
 const READS_MAX: usize = 4;
-/// How long a reader waits for its turn and its blocks. Then another node serves it better.
+/// How long a reader waits for a permit and its blocks. After that, the client is better served by another node.
 const READ_TIME_MAX: Duration = Duration::from_mins(1);
-/// Clients can make a read fail as often as they like, and each failure is logged at most so often.
+/// Minimum interval between warnings, because clients can trigger read failures at will.
 const WARNING_PAUSE: Duration = Duration::from_mins(1);
 /// Work that takes longer is reported: calls to a folder on a network file system have no timeout.
 const WORK_TIME_MAX: Duration = Duration::from_mins(15);
 
-/// What all channels of a node share.
+/// Retention state shared by all channels of a node.
 #[derive(Debug)]
 pub struct Retention {
-    /// None: everything stays.
+    /// `None` keeps all blocks.
     window: Option<Window>,
     archive: Option<Arc<Archive>>,
     /// Held during a turn of a channel, so that one segment is in memory.
@@ -94,7 +94,7 @@ impl Retention {
     }
 }
 
-/// Which blocks of a channel are where.
+/// The storage locations of a channel's blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetentionInfo {
     /// All blocks from this one on are on the disk.
@@ -104,13 +104,13 @@ pub struct RetentionInfo {
     pub archived: Option<Range<BlockNumber>>,
     /// Pruned blocks that the archive must have, but that are missing or unreadable.
     pub missing: BlockRanges,
-    /// Which member keeps blocks from going.
+    /// Describes the member that is holding back pruning.
     pub held_back: Option<String>,
     /// Why blocks are not archived, not pruned, or not read from the archive.
     pub trouble: Option<String>,
 }
 
-/// The blocks of one channel that have left the disk, or are about to.
+/// The blocks of one channel that have been pruned, or are about to be.
 #[derive(Debug)]
 pub struct ChannelRetention {
     node: Arc<Retention>,
@@ -125,7 +125,7 @@ pub struct ChannelRetention {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Blocks that are not served while other orderers are asked for them, and those among them that stay.
+    /// Blocks that are not served while other orderers are queried for them, and the subset that is kept.
     leaving: Option<(Range<BlockNumber>, BTreeSet<BlockNumber>)>,
     /// The next turn is due now.
     wants_turn: bool,
@@ -163,7 +163,7 @@ impl ChannelRetention {
         })
     }
 
-    /// None for a channel that has all its blocks, on a node that keeps them and has no archive.
+    /// Returns `None` if the channel has all its blocks and the node neither prunes nor archives.
     pub fn info(&self) -> Option<RetentionInfo> {
         let (first, window) = (self.reader.first(), self.node.window);
         let archived = self.archive.as_ref().map(|archive| archive.around(first));
@@ -180,7 +180,7 @@ impl ChannelRetention {
         })
     }
 
-    /// Fails if the archive is known to be another one, or to lack pruned blocks. Performs no I/O.
+    /// Fails if the archive is known to be the wrong one, or to lack pruned blocks. Performs no I/O.
     fn audit(&self) -> Result<(), AuditError> {
         match &self.archive {
             Some(archive) => archive.audit(self.reader.first()),
@@ -212,12 +212,13 @@ impl ChannelRetention {
         self.state.lock().wants_turn = true;
     }
 
-    /// How often a block was asked for that this node cannot serve any more.
+    /// Returns the number of requests for blocks that this node can no longer serve.
     pub fn missing_requests(&self) -> u64 {
         self.missing.load(Ordering::Relaxed)
     }
 
-    /// Before which block a reader of the blocks from `first` on has to stop, `end` at most: at one that is about to leave.
+    /// Returns the block before which a read from `first` must stop: the first block about to be pruned, or at most
+    /// `end`.
     pub fn served_until(&self, first: BlockNumber, end: BlockNumber) -> BlockNumber {
         let state = self.state.lock();
         let Some((leaving, staying)) = &state.leaving else {
@@ -227,7 +228,8 @@ impl ChannelRetention {
         numbers.find(|number| !staying.contains(number)).unwrap_or(end)
     }
 
-    /// Pruned blocks from `first` on, for a client; none if the archive does not have them, or cannot be read now.
+    /// Returns pruned blocks starting at `first`, for a client; empty if the archive lacks them or is currently
+    /// unreadable.
     pub async fn serve(self: Arc<Self>, first: BlockNumber, count_max: usize) -> Vec<SealedBlock> {
         let this = Arc::clone(&self);
         let reading = async move {
@@ -243,7 +245,8 @@ impl ChannelRetention {
         blocks
     }
 
-    /// Archived blocks from `first` on; none if there are none, or after an error, which is logged. Blocks.
+    /// Returns archived blocks starting at `first`; empty if there are none or after an error, which is logged.
+    /// Performs blocking I/O.
     pub(super) fn read(&self, first: BlockNumber, count_max: usize) -> Vec<SealedBlock> {
         let Some(archive) = &self.archive else {
             return Vec::new();
@@ -256,7 +259,7 @@ impl ChannelRetention {
             if state.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
                 (state.warned, state.wants_turn) = (Some(Instant::now()), true);
                 let channel = self.reader.channel();
-                tracing::warn!(target: LOGGER, "channel {channel}: block {first} is not read from the archive: {error}");
+                tracing::warn!(target: LOGGER, "channel {channel}: cannot read block {first} from the archive: {error}");
             }
             Vec::new()
         })

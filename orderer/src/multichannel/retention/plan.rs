@@ -1,4 +1,4 @@
-//! Which segments of a channel may leave the disk.
+//! Decides which segments of a channel may be pruned.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use protos::BlockNumber;
 
 use crate::config::Window;
 
-/// A segment file as the disk describes it.
+/// A segment file and its file system metadata.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentFile {
     pub(super) segment: Segment,
     pub(super) bytes: u64,
-    /// Since it was last written to.
+    /// Time since the last write.
     pub(super) age: Duration,
 }
 
@@ -20,7 +20,7 @@ pub(super) struct SegmentFile {
 #[derive(Clone, Debug)]
 pub(super) struct Consenter {
     pub(super) address: String,
-    /// What it last reported; 0 if it never did.
+    /// The last reported height; 0 if none was reported.
     pub(super) height: u64,
     pub(super) answers: bool,
 }
@@ -31,7 +31,7 @@ pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
         return 0;
     };
     let mut bytes_behind = newest.bytes;
-    // From the newest on: a repair makes a file look younger than those behind it.
+    // Search from the newest file, because a repair makes a file appear newer than its successors.
     let last = closed.iter().rposition(|file| {
         let is_outside = match window {
             Window::Time(time) => file.age >= time,
@@ -44,8 +44,8 @@ pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
     last.map_or(0, |last| last + 1)
 }
 
-/// How many of the `due` oldest `files` may go, and who keeps more from going. What a consenter lacks stays as long as it answers,
-/// and else for another window.
+/// Returns how many of the `due` oldest `files` may be pruned, and which consenters hold back the rest. Blocks that a
+/// consenter lacks are kept while it responds, and otherwise for one more window.
 pub(super) fn may_go(
     files: &[SegmentFile],
     due: usize,
@@ -69,10 +69,10 @@ pub(super) fn may_go(
 fn in_words(other: &Consenter, window: Window) -> String {
     let Consenter { address, height, .. } = other;
     if other.answers {
-        format!("{address} has only {height} blocks, and those that it lacks stay")
+        format!("{address} has only {height} blocks, so the blocks that it lacks are kept")
     } else {
         let limit = window.doubled();
-        format!("{address} does not answer, and blocks that it may lack stay within {limit}")
+        format!("{address} does not respond, so blocks that it may lack are kept within {limit}")
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_window_stays_and_the_newest_file_always() {
+    fn window_and_newest_file_are_always_kept() {
         let seconds = |seconds| Window::Time(Duration::from_secs(seconds));
         for (window, count) in [
             (seconds(11), 0),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_consenter_lacks_stays_while_it_answers_and_else_for_another_window() {
+    fn lagging_consenter_holds_back_pruning() {
         let may_go = |others: &[Consenter]| may_go(&files(), 8, Window::Blocks(20), others);
         assert_eq!(may_go(&[other(80, true), other(99, false)]), (8, None));
         let (count, named) = may_go(&[other(100, true), other(29, true)]);

@@ -21,42 +21,44 @@ use crate::multichannel::membership::ConfiguredRole;
 use crate::multichannel::view::View;
 use crate::multichannel::{ChainSupport, ChannelLedger, LOGGER};
 
-/// No further segment is begun after this time: other channels wait, and so does the operator.
+/// No further segment is started after this time, because other channels and the operator are waiting.
 const TURN_TIME: Duration = Duration::from_secs(10);
 /// How long a request waits for its turn.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(30);
-/// Who has the copy, for people.
+/// Display name of the archive as the holder of a copy.
 const ARCHIVE: &str = "the archive";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PruneRequest {
-    /// None: that of the settings.
+    /// `None` uses the configured window.
     pub window: Option<Window>,
     pub is_dry_run: bool,
-    /// Also blocks that neither the archive nor another orderer has.
+    /// Also prune blocks that neither the archive nor another orderer has.
     pub last_copy: bool,
 }
 
-/// What has left the disk, or would.
+/// The blocks that were pruned, or would be in a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PruneReport {
-    /// The blocks from this one on,
+    /// The first pruned block.
     pub from: BlockNumber,
-    /// and before this one, which is the first on the disk then.
+    /// The first block that remains on disk.
     pub first: BlockNumber,
     pub bytes: u64,
-    /// Who else has them: the archive, or an orderer by its address. None: nobody.
+    /// The holder of a copy: the archive, or an orderer's address. `None` if there is no copy.
     pub copy: Option<String>,
     pub held_back: Option<String>,
-    /// More may go with another turn.
+    /// Another turn may prune more.
     pub is_unfinished: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum PruneError {
-    #[error("the node keeps all blocks (FileLedger.Retain){NEXT}say which ones should go, with --older-than")]
+    #[error(
+        "the node keeps all blocks (FileLedger.Retain){NEXT}select the blocks to prune with --older-than"
+    )]
     NoWindow,
-    #[error("the channel is not in order on this node, so nothing is pruned")]
+    #[error("cannot prune: the channel is not healthy on this node")]
     Stopped,
     #[error("the node is busy with its archive{NEXT}try again later")]
     Busy,
@@ -74,7 +76,7 @@ pub enum PruneError {
     Archive(#[source] ArchiveError),
     #[error("{0}{NEXT}{advice}", advice = audit_advice(.0))]
     Audit(#[from] AuditError),
-    #[error("blocks are not pruned: {0}")]
+    #[error("cannot prune blocks: {0}")]
     Ledger(#[from] ledger::PruneError),
 }
 
@@ -87,7 +89,7 @@ impl From<ArchiveError> for PruneError {
     }
 }
 
-/// What a turn needs. It does not keep the channel open: that may be removed meanwhile.
+/// The state needed for one turn. Does not keep the channel open, since it may be removed concurrently.
 pub struct Pruning {
     pub(super) view: Arc<View>,
     ledger: Weak<ChannelLedger>,
@@ -97,7 +99,7 @@ pub struct Pruning {
     pub(super) others: Option<Arc<dyn ClusterServices>>,
     pub(super) runtime: Handle,
     pub(super) end: Instant,
-    /// The archive failed, and the operator prunes in spite of that.
+    /// Set if the archive failed and the operator chose to prune anyway.
     skips_archive: bool,
 }
 
@@ -127,7 +129,7 @@ impl Pruning {
         })
     }
 
-    /// Prunes as an operator asks. Blocks.
+    /// Prunes at an operator's request. Performs blocking I/O.
     pub fn on_request(mut self, request: PruneRequest) -> Result<PruneReport, PruneError> {
         let node = Arc::clone(&self.retention().node);
         let window = request.window.or(node.window).ok_or(PruneError::NoWindow)?;
@@ -137,7 +139,7 @@ impl Pruning {
         let is_history_due = self.due(&files, window)? < plan::outside(&files, window);
         let mut report = self.prune(window, request)?;
         if !request.is_dry_run {
-            // It clears the error of the last turn, if the cause is gone.
+            // The next turn clears the previous turn's error if its cause is gone.
             self.retention().request_turn();
         }
         if is_history_due {
@@ -149,7 +151,7 @@ impl Pruning {
         Ok(report)
     }
 
-    /// Does what the settings ask for. Performs blocking I/O.
+    /// Archives and prunes according to the settings. Performs blocking I/O.
     pub(super) fn by_settings(mut self) -> Result<PruneReport, PruneError> {
         let node = Arc::clone(&self.retention().node);
         let work = node.work.lock();
@@ -216,7 +218,7 @@ impl Pruning {
             if !has_begun || !request.is_dry_run {
                 match self.prune_segment(file.segment, request) {
                     Ok(copy) => report.copy = copy.filter(|_| !has_begun || report.copy.is_some()),
-                    // The next turn begins with this segment, and tells why.
+                    // The next turn starts with this segment and reports the error.
                     Err(_) if has_begun => report.is_unfinished = true,
                     Err(error) => return Err(error),
                 }
@@ -256,7 +258,7 @@ impl Pruning {
         Ok(0)
     }
 
-    /// Returns who else has its blocks.
+    /// Prunes one segment and returns the holder of a copy of its blocks.
     fn prune_segment(&self, segment: Segment, request: PruneRequest) -> Result<Option<String>, PruneError> {
         let (archive, reader) = (self.retention().archive.as_ref(), self.view.reader());
         if !request.last_copy {
@@ -310,14 +312,14 @@ impl Pruning {
         if self.holder(segment)?.is_none() {
             return Ok(None);
         }
-        // Two nodes must not prune the same blocks because each has seen them at the other. So a node stops serving them before the
-        // question that counts. The one before spares the last holder that pause.
+        // Two nodes must not both prune the same blocks because each saw them on the other. A node therefore stops
+        // serving the blocks before the deciding query. The first query spares the last holder that interruption.
         let staying = reader.to_keep(segment.end)?;
         self.retention().state.lock().leaving = Some((first_leaving(segment)..segment.end, staying));
         self.holder(segment)
     }
 
-    /// Another orderer that serves all blocks that go with `segment`.
+    /// Returns another orderer that serves all blocks that would be pruned with `segment`.
     fn holder(&self, segment: Segment) -> Result<Option<String>, PruneError> {
         let Some(others) = &self.others else {
             return Ok(None);
@@ -343,7 +345,7 @@ impl Pruning {
         let mut state = self.retention().state.lock();
         let consenters = self.members.iter().enumerate().map(|(place, member)| {
             let address = member.address();
-            // One that is still joining answers as if it had no such channel.
+            // A node that is still joining responds as if it did not have the channel.
             let answer = answers.get(place).copied().flatten();
             let answer = answer.map(|height| height.0).filter(|height| *height > 0);
             let known = state.heights.iter().find(|(known, _)| *known == address);
@@ -361,7 +363,7 @@ impl Pruning {
         Ok(consenters)
     }
 
-    /// A file that is lost, or from the future, counts as new.
+    /// A file that is missing or has a future modification time counts as new.
     fn files(&self) -> Vec<SegmentFile> {
         let reader = self.view.reader();
         let file = |segment| {
@@ -382,7 +384,7 @@ impl Pruning {
         self.ledger.upgrade().ok_or(PruneError::Stopped)
     }
 
-    /// As a task, which ends with the runtime when the node stops.
+    /// Runs `work` as a task, so that it is cancelled with the runtime at shutdown.
     fn wait_for<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -393,7 +395,7 @@ impl Pruning {
     }
 }
 
-/// The block before a segment was kept for its sake, and goes with it.
+/// The block before a segment was kept only for that segment, and is pruned with it.
 fn first_leaving(segment: Segment) -> BlockNumber {
     BlockNumber(segment.first.0.saturating_sub(1))
 }

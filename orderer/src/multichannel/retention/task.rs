@@ -15,11 +15,11 @@ use super::{ChannelRetention, PruneError, PruneReport, Pruning};
 use crate::config::Window;
 use crate::multichannel::{LOGGER, Manager};
 
-/// How often the thread checks for new segments, and whether the node has ended.
+/// How often the thread checks for new segments and for shutdown.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A turn that has failed, or was held back, is repeated after this pause at first. It doubles each time.
+/// Initial delay before a failed or held-back turn is retried. Doubles each time.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_secs(1);
-/// Every channel has a turn at least so often.
+/// Maximum interval between a channel's turns.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 
 /// Works until the channels are dropped. Must be called within a `tokio` runtime. Uses a thread: an archive that hangs must block
@@ -34,16 +34,16 @@ pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     let (manager, runtime) = (Arc::downgrade(manager), Handle::current());
     let work = move || run(&manager, &runtime, pause, ArchiveScan::new(check_rate));
     if let Err(error) = Task::permanent("retention").spawn_thread(work) {
-        tracing::error!(target: LOGGER, "blocks are neither archived nor pruned: no thread could start: {error}");
+        tracing::error!(target: LOGGER, "cannot spawn the retention thread, so blocks will be neither archived nor pruned: {error}");
     }
 }
 
 /// When a channel has its next turn.
 struct Schedule {
     at: Instant,
-    /// Its newest segment at the last turn. Another one brings the next turn forward.
+    /// The newest segment at the last turn. A new segment triggers the next turn early.
     newest: Option<BlockNumber>,
-    /// Turns in a row that could not do all.
+    /// Number of consecutive incomplete turns.
     failures: u32,
     /// False while a turn for a new segment would only repeat a failure.
     follows_segments: bool,
@@ -99,7 +99,7 @@ impl Schedule {
             _ => {
                 let failures = self.failures.saturating_add(1);
                 let pause = Backoff::new(RETRY_PAUSE_FIRST, PAUSE_MAX).pause_after(failures);
-                // Nodes that have given way to each other must not meet again.
+                // Add jitter, so that nodes that yielded to each other do not collide again.
                 (pause.mul_f64(rand::random_range(0.5..1.0)), failures)
             }
         };

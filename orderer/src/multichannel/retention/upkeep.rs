@@ -17,7 +17,7 @@ use crate::multichannel::LOGGER;
 use crate::multichannel::error::RepairError;
 use crate::multichannel::repair::GapFetch;
 
-/// The delay after a failed restoration, which doubles each time. A try holds up the other channels for some seconds.
+/// The delay after a failed restore, which doubles each time. An attempt delays the other channels by a few seconds.
 const RESTORE_DELAY_FIRST: Duration = Duration::from_secs(1);
 const RESTORE_DELAY_MAX: Duration = Duration::from_mins(5);
 
@@ -51,7 +51,8 @@ pub(super) enum RestoreError {
 }
 
 impl Pruning {
-    /// Makes the configured archive the channel's as it is now, or only reports what that would give up. Performs blocking I/O.
+    /// Accepts the configured archive in its current state for this channel, or in a dry run reports which blocks would
+    /// be lost. Performs blocking I/O.
     pub fn accept_archive(self, is_dry_run: bool) -> Result<Acceptance, PruneError> {
         let (retention, reader) = (self.retention(), self.view.reader());
         let _work = retention

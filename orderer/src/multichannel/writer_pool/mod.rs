@@ -7,8 +7,8 @@
 //!                              └── when the pause is over ── paused <── After(pause)
 //! ```
 //!
-//! A channel is queued once at most, and one thread at a time works for it, so its blocks keep their order. Nothing
-//! sleeps on a thread: a channel that waits for room on the disk is paused. A channel whose disk hangs holds one thread.
+//! A channel is queued at most once and served by one thread at a time, so its blocks stay in order. Threads never
+//! sleep: a channel that waits for disk space is paused. A channel whose disk hangs occupies one thread.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use supervisor::Task;
 
-/// Most threads. They wait for the disk nearly all of their time, and syncs of many files at once cost a journaling
-/// file system little more than one; hung disks beyond this number stop the others.
+/// Maximum number of threads. They are I/O-bound, and on a journaling file system many concurrent syncs cost little
+/// more than one. This many hung writes stall all other channels.
 pub const THREADS_MAX: usize = 16;
 
 /// The writer of one channel.
@@ -37,24 +37,24 @@ pub enum NextRun {
     After(Duration),
 }
 
-/// Starts threads as they are needed. They end with the last clone.
+/// Starts threads on demand. They exit when the last clone is dropped.
 #[derive(Clone)]
 pub struct WriterPool(Arc<ThreadsOwner>);
 
-/// Ends the threads when it is dropped.
+/// Stops the threads when dropped.
 struct ThreadsOwner(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
     queue: Mutex<WriteQueue>,
-    /// Notified of each new entry, and of the end.
+    /// Signalled on each new entry and on shutdown.
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct WriteQueue {
     ready: VecDeque<Arc<dyn Work>>,
-    /// With the time at which each may go on. All pauses are about as long, so this is nearly in order of time.
+    /// Paused channels with their resume times. All delays are similar, so the list is nearly sorted by time.
     paused: Vec<(Instant, Arc<dyn Work>)>,
     threads: usize,
     idle: usize,
@@ -77,7 +77,7 @@ impl WriterPool {
     /// Queues a channel that is not queued.
     ///
     /// # Errors
-    /// There is no thread, and the operating system gives none.
+    /// Returns an error if the pool has no thread and none can be spawned.
     pub fn schedule(&self, work: Arc<dyn Work>) -> std::io::Result<()> {
         let shared = &self.0.0;
         let mut queue = shared.queue.lock();
@@ -86,7 +86,7 @@ impl WriterPool {
             let started = start_thread(shared, queue.threads);
             match started {
                 Ok(()) => queue.threads += 1,
-                // The threads that run will do it, later.
+                // The existing threads will pick up the work later.
                 Err(_) if queue.threads > 0 => {}
                 Err(error) => {
                     queue.ready.pop_back();

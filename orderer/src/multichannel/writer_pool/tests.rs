@@ -5,7 +5,7 @@ use super::*;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Takes its results from a list, and says when it ran.
+/// Returns scripted results and reports each run.
 struct Scripted {
     name: &'static str,
     runs: Mutex<VecDeque<NextRun>>,
@@ -36,7 +36,7 @@ fn scripted(name: &'static str, said: &mpsc::Sender<&'static str>, runs: &[NextR
     })
 }
 
-/// Hangs until it is let go.
+/// Blocks until released.
 struct Hung(Mutex<mpsc::Receiver<()>>);
 
 impl Work for Hung {
@@ -47,7 +47,7 @@ impl Work for Hung {
 }
 
 #[test]
-fn a_channel_that_hangs_keeps_one_thread_and_the_others_go_on() {
+fn hung_channel_occupies_only_one_thread() {
     let pool = WriterPool::default();
     let (let_go, hung) = mpsc::channel();
     pool.schedule(Arc::new(Hung(Mutex::new(hung)))).unwrap();
@@ -64,7 +64,7 @@ fn a_channel_that_hangs_keeps_one_thread_and_the_others_go_on() {
 }
 
 #[test]
-fn a_channel_that_must_wait_comes_back_and_blocks_no_thread() {
+fn paused_channel_resumes_without_blocking_a_thread() {
     let pool = WriterPool::default();
     let (said, heard) = mpsc::channel();
     let pause = NextRun::After(Duration::from_millis(30));
@@ -87,7 +87,7 @@ fn a_channel_that_must_wait_comes_back_and_blocks_no_thread() {
 }
 
 #[test]
-fn few_channels_need_few_threads_which_end_with_the_pool() {
+fn threads_start_on_demand_and_exit_with_pool() {
     let pool = WriterPool::default();
     let (said, heard) = mpsc::channel();
     for _ in 0..50 {

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-/// Time since the certificate expired; none if it has not, or if there is none: the policy refuses such a creator.
+/// Returns the time since the certificate expired. Returns `None` if it has not expired or there is no certificate; the
+/// policy rejects creators without one.
 pub fn expired_for(expires_at: Option<SystemTime>, now: SystemTime) -> Option<Duration> {
     now.duration_since(expires_at?).ok()
 }
@@ -12,7 +13,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_ends_at_its_last_moment_and_unreadable_ones_pass() {
+    fn expiry_starts_at_not_after_and_ignores_unreadable_certificates() {
         let end = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
         let second = Duration::from_secs(1);
         assert_eq!(expired_for(Some(end), end - second), None);

@@ -1,5 +1,5 @@
-//! Refuses messages that are no endorser transactions, for consensus types that require it (`docs/spec/rules.md` §3): the consenters vote for no
-//! block with another one.
+//! Rejects messages other than endorser transactions, for consensus types that require this (`docs/spec/rules.md` §3):
+//! consenters do not vote for blocks that contain other types.
 
 use configtx::orderer_config::OrdererConfig;
 use protos::wire::common::{ChannelHeader, HeaderType};

@@ -1,12 +1,12 @@
-//! The single checks, each a pure function.
+//! The individual checks, each a pure function.
 //!
 //! | module | refuses |
 //! |---|---|
 //! | [`maintenance`] | normal messages while the channel is in maintenance |
 //! | [`empty`] | an empty payload |
-//! | [`size`] | what is above the channel's limit |
+//! | [`size`] | envelopes above the channel's size limit |
 //! | [`expiry`] | signers whose certificate has expired |
-//! | [`kind`] | what BFT channels do not order |
+//! | [`kind`] | message types that BFT channels do not order |
 //! | [`signature`] | signers the policy does not allow |
 
 pub mod empty;

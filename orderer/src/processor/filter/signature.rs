@@ -1,8 +1,8 @@
 //! Refuses signers that the channel's writers policy does not allow.
 //!
-//! Whether a signer satisfies the policy depends on its identity and the config only, so it is found out once for each
-//! signer and config. An envelope then costs one look-up and its signature. Only allowed signers are remembered, so
-//! outsiders cannot fill the memory.
+//! Whether a signer satisfies the policy depends only on its identity and the config, so the result is computed once
+//! per signer and config. An envelope then costs one lookup and one signature verification. Only authorised signers are
+//! cached, so outsiders cannot exhaust memory.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -13,11 +13,10 @@ use configtx::policy::PolicyError;
 
 use crate::processor::ProcessError;
 
-/// Signers of a channel that are remembered. Of more, those that signed lately are, and at most twice as many: some 200
-/// MB.
+/// Signers cached per channel. Beyond this number the most recent signers are kept, up to twice as many (about 200 MB).
 const SIGNERS_MAX: usize = 16_384;
 
-/// Good signatures that are needed after a bad one.
+/// Number of valid signatures needed to clear a bad one.
 const GOOD_NEEDED: u32 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +46,7 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// No signer is known at first.
+    /// Creates an empty signer cache.
     pub fn new(path: WritersPath) -> Self {
         Self {
             path,
@@ -85,7 +84,7 @@ impl Writers {
         Ok(identity)
     }
 
-    /// Notes the result for a signature.
+    /// Records the result of a signature verification.
     pub fn note(&self, is_good: bool) {
         let left = |good_needed: u32| {
             if is_good {
@@ -105,7 +104,7 @@ impl Writers {
         self.good_needed.load(Ordering::Relaxed) > 0
     }
 
-    /// The refusal of a bad signature.
+    /// Returns the error for a bad signature.
     pub fn bad_signature(&self) -> ProcessError {
         self.denied(&"the signature does not verify")
     }
@@ -126,7 +125,7 @@ mod tests {
     use super::*;
     use crate::testing::{self, Genesis};
 
-    /// The bytes of another signer. Text before a certificate in PEM changes them, and not who it is.
+    /// Returns distinct identity bytes for the same signer, by adding text before the PEM certificate.
     fn signer(number: usize) -> Vec<u8> {
         let mut identity = SerializedIdentity::decode(testing::client().serialized().clone()).unwrap();
         let text = format!("{number}\n{}", std::str::from_utf8(&identity.id_bytes).unwrap());
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn who_signs_is_remembered_however_many_others_come() {
+    fn active_signer_stays_cached_among_many_others() {
         let bundle = Bundle::from_block(&Genesis::solo("ch").block()).unwrap();
         let writers = Writers {
             path: WritersPath::Normal,
@@ -154,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn many_good_signatures_make_up_for_a_bad_one() {
+    fn enough_valid_signatures_clear_a_bad_one() {
         let writers = Writers::new(WritersPath::Normal);
         writers.note(true);
         assert!(!writers.has_recent_bad_signatures());

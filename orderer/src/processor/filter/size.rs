@@ -1,4 +1,4 @@
-//! Refuses what is above `BatchSize.absolute_max_bytes`.
+//! Rejects envelopes larger than `BatchSize.absolute_max_bytes`.
 
 use crate::processor::ProcessError;
 

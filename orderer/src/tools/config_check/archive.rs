@@ -1,4 +1,5 @@
-//! Tries the archive. Only settings that cannot work are problems: a node starts although its archive is unreachable.
+//! Tests archive access. Only invalid settings count as problems, because a node starts even if its archive is
+//! unreachable.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ fn try_folder(folder: &Path) -> Finding {
         return warning(
             Code::ArchiveUnusable,
             format!(
-                "{KEY}: {folder} does not exist, so nothing is archived or pruned; make it, or mount its disk"
+                "{KEY}: {folder} does not exist, so nothing is archived or pruned; create it, or mount its disk"
             ),
         );
     }
@@ -74,8 +75,8 @@ fn not_tried(location: &ArchiveLocation, cloud: Cloud, environment: &Environment
     ok(text)
 }
 
-/// Whether the archive is the one that each pruned channel was pruned into, and lists all its objects. The other checks report a
-/// data folder that cannot be read.
+/// Checks that each pruned channel was pruned into this archive, and that the archive lists all its objects. Other
+/// checks report an unreadable data folder.
 fn audit_channels(archive: &Arc<Archive>, data: &Path) -> Vec<Finding> {
     let entries = std::fs::read_dir(data.join("chains"))
         .into_iter()
@@ -86,7 +87,7 @@ fn audit_channels(archive: &Arc<Archive>, data: &Path) -> Vec<Finding> {
         let inspection = Inspection::open(RealDisk::existing(&entry.path()).ok()?).ok()?;
         (inspection.first() > BlockNumber::GENESIS).then(|| match audit(archive, &channel, &inspection) {
             Ok(()) => ok(format!(
-                "{KEY}: it has the objects of the pruned channel {channel}"
+                "{KEY}: the archive has the objects of the pruned channel {channel}"
             )),
             Err(error) => warning(
                 Code::ArchiveUnusable,

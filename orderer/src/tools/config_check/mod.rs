@@ -1,4 +1,5 @@
-//! `orderer config check`: the settings in force with their origins, and whether the node would start with them.
+//! `orderer config check`: prints the effective settings with their origins, and whether the node would start with
+//! them.
 //!
 //! ```text
 //! places searched ─> Config (all problems at once) ─> settings with their origins ─┐
@@ -8,7 +9,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`report`] | the result, as text and JSON |
-//! | [`trials`] | tries the steps of a start, without changing anything |
+//! | [`trials`] | dry run of the startup steps |
 //! | [`places`] | folders and addresses |
 //! | `archive` | access to the archive, and whether it has the pruned blocks |
 //! | `names` | server certificates without names |
@@ -28,30 +29,26 @@ use settings::SettingsError;
 use crate::config::{Config, ConfigError, Environment, locate};
 use report::{Report, problem, warning};
 
-const TEACHING: &str = "\
-Reads orderer.yaml and the ORDERER_* variables as a start would. Prints each setting in force and its origin: file and
-line, variable, default, or the setting that it follows from. Then checks what a start needs: files are readable, keys
-belong to their certificates, certificates are valid, folders are writable, and addresses belong to this machine.
-Signs once with an HSM, and sends requests to the archive.
-Prints no secrets and changes nothing, so it can run beside the node.
+const TEACHING: &str = "Reads orderer.yaml and the ORDERER_* variables as the node does at startup. Prints each effective setting \
+     and its\norigin: file and line, variable, default, or the setting that it is derived from. Then checks the \
+     startup\nrequirements: files are readable, keys match their certificates, certificates are valid, folders \
+     are writable, and\naddresses belong to this machine. Signs once with an HSM, and sends requests to the \
+     archive. Prints no secrets and\nchanges nothing, so it can run while the node is running.\n\nExamples:\n  \
+     orderer config check                                       check the file that the node would use\n  \
+     FABRIC_CFG_PATH=/etc/my-node orderer config check\n  ORDERER_GENERAL_LISTENPORT=7055 orderer config \
+     check       try a variable\n  orderer config check --json | jq '.findings[] | select(.level != \
+     \"ok\")'\n\nExit status: 0 the node would start, possibly with warnings; 1 it would not, and all reasons \
+     are listed.";
 
-Examples:
-  orderer config check                                       check the file that a start would use
-  FABRIC_CFG_PATH=/etc/my-node orderer config check
-  ORDERER_GENERAL_LISTENPORT=7055 orderer config check       try a variable
-  orderer config check --json | jq '.findings[] | select(.level != \"ok\")'
-
-Exit status: 0 the node would start, possibly with warnings; 1 it would not, and all reasons are listed.";
-
-/// What can be done with the configuration.
+/// Configuration subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Check orderer.yaml and the environment, and print the settings in force
+    /// Check orderer.yaml and the environment, and print the effective settings
     #[command(after_help = TEACHING)]
     Check(Arguments),
 }
 
-/// How to check.
+/// Arguments of `orderer config check`.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     /// Print one JSON object
@@ -59,7 +56,7 @@ pub struct Arguments {
     json: bool,
 }
 
-/// The exit status tells whether the node would start.
+/// Runs the check. The exit status indicates whether the node would start.
 pub fn run(Command::Check(arguments): &Command, environment: &Environment) -> ExitCode {
     let report = check(environment);
     let text = if arguments.json {
@@ -76,7 +73,7 @@ pub fn run(Command::Check(arguments): &Command, environment: &Environment) -> Ex
     }
 }
 
-/// Checks the configuration that a start in this environment would read.
+/// Checks the configuration that the node would read in this environment.
 pub fn check(environment: &Environment) -> Report {
     let file = match locate(environment) {
         Ok(file) => file,

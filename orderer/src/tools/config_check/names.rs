@@ -42,7 +42,7 @@ mod tests {
     use crate::tls::testing::{Authority, Files};
 
     #[test]
-    fn a_common_name_is_no_name_of_a_host() {
+    fn common_name_is_not_a_host_name() {
         let authority = Authority::new("localhost");
         let files = Files::new(&authority.issue("localhost"));
         assert!(!is_nameless(&files.path().join("server.crt")));

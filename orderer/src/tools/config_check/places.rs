@@ -1,4 +1,4 @@
-//! Checks whether folders can be created, and addresses be listened on.
+//! Checks whether folders can be created and addresses can be bound.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -13,7 +13,7 @@ use super::report::{ok, problem, warning};
 use crate::config::{DiskGuard, Listen};
 use crate::server::disk_guard::free_bytes;
 
-/// The fault of `folder`, below that of `key`, if it exists and cannot be used.
+/// Returns a problem if `folder`, which is under the folder set by `key`, exists but cannot be used.
 pub(super) fn unusable(key: &str, folder: &Path) -> Option<Finding> {
     if !folder.exists() {
         return None;
@@ -48,7 +48,8 @@ pub(super) fn folder(key: &str, folder: &Path) -> Finding {
     }
 }
 
-/// A warning for each file system with too little free space for intake, by the key of its first folder.
+/// Returns a warning for each file system with too little free space for intake, labelled with the key of its first
+/// folder.
 pub(super) fn low_disks(folders: &[(&str, &Path)], guard: &DiskGuard) -> Vec<Finding> {
     let mut seen = BTreeSet::new();
     folders
@@ -111,7 +112,7 @@ pub(in crate::tools) fn address(listener: &str, listen: &Listen) -> Finding {
             Code::PortInUse,
             format!("the {listener} listener: {listen} is in use, as it should be while the node runs"),
         ),
-        // Without IPv6, all interfaces of IPv4, as at the start.
+        // Without IPv6, fall back to all IPv4 interfaces, as the node does at startup.
         Err(_) if listen.is_wildcard() && TcpListener::bind(("0.0.0.0", port)).is_ok() => ok(free),
         Err(error) => problem(
             Code::CannotListen,

@@ -7,7 +7,7 @@ use client::diagnostics::{Code, Diagnosis, Finding, Severity};
 
 use crate::config::{Config, Effective, Origin};
 
-/// The place of all findings. Their texts name key, file and line.
+/// The location of all findings. Their messages name the key, file and line.
 const PLACE: &str = "settings";
 
 pub(super) fn ok(text: impl Into<String>) -> Finding {
@@ -49,7 +49,7 @@ impl Report {
         }
     }
 
-    /// In the order of the checks.
+    /// Returns the findings in the order of the checks.
     pub fn findings(&self) -> &[Finding] {
         &self.diagnosis.findings
     }
@@ -59,7 +59,7 @@ impl Report {
         self.diagnosis.count(Severity::Problem) == 0
     }
 
-    /// For people: settings in columns, findings, result.
+    /// Formats the report for humans: settings in columns, findings, and the result.
     pub fn text(&self) -> String {
         let mut out = String::new();
         if let Some(file) = &self.file {
@@ -101,8 +101,8 @@ impl Report {
         out.push('\n');
     }
 
-    /// For programs: `file`, `would_start`, `settings` (`key`, `value`, `origin` and its place), `findings` (`code`, `level`,
-    /// `text`).
+    /// Formats the report as JSON: `file`, `would_start`, `settings` (`key`, `value`, `origin` and its location),
+    /// `findings` (`code`, `level`, `text`).
     pub fn json(&self) -> String {
         let settings: Vec<_> = self
             .settings

@@ -1,4 +1,4 @@
-//! Files in, reports out.
+//! Tests that run the check on configuration files and inspect the report.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,7 +9,7 @@ use client::diagnostics::Severity;
 use super::*;
 use crate::testing;
 
-/// A folder with an `orderer.yaml` of this text, and the environment that leads there.
+/// A folder with an `orderer.yaml`, and the environment that points to it.
 struct World {
     folder: tempfile::TempDir,
     environment: Environment,
@@ -87,7 +87,7 @@ fn assert_told(report: &Report, level: Severity, part: &str) {
 }
 
 #[test]
-fn a_good_configuration_would_start_and_nothing_is_made() {
+fn valid_configuration_passes_and_creates_nothing() {
     let world = World::good("");
     let report = world.check();
     assert!(report.would_start(), "{}", report.text());
@@ -95,7 +95,7 @@ fn a_good_configuration_would_start_and_nothing_is_made() {
     assert_told(
         &report,
         Severity::Ok,
-        "TLS of the general listener: certificate and key belong together",
+        "TLS of the general listener: certificate and key match",
     );
     assert_told(&report, Severity::Ok, ": the node would create ");
     let entries = fs::read_dir(world.path()).expect("a folder").count();
@@ -103,7 +103,7 @@ fn a_good_configuration_would_start_and_nothing_is_made() {
 }
 
 #[test]
-fn a_raft_log_or_a_data_folder_of_a_reference_orderer_is_told_in_the_words_of_the_start() {
+fn fabric_data_is_reported_with_the_startup_message() {
     for (file, words) in [
         (
             "wal/ch1/0000000000000000-0000000000000000.wal",
@@ -126,7 +126,7 @@ fn a_raft_log_or_a_data_folder_of_a_reference_orderer_is_told_in_the_words_of_th
 }
 
 #[test]
-fn each_setting_is_shown_with_where_it_came_from() {
+fn each_setting_is_shown_with_its_origin() {
     let world = World::good("").with("ORDERER_GENERAL_KEEPALIVE_SERVERTIMEOUT", "7s");
     let report = world.check();
     let file = world.path().join("orderer.yaml").display().to_string();
@@ -195,7 +195,7 @@ fn secrets_are_never_printed() {
 }
 
 #[test]
-fn without_a_file_the_places_and_quickstart_are_named() {
+fn missing_file_error_lists_search_paths_and_quickstart() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().display().to_string();
     let report = check(&Environment::from([("FABRIC_CFG_PATH".to_owned(), path.clone())]));
@@ -206,7 +206,7 @@ fn without_a_file_the_places_and_quickstart_are_named() {
 }
 
 #[test]
-fn everything_that_is_wrong_in_the_file_is_told_at_once_with_its_line() {
+fn all_file_errors_are_reported_with_line_numbers() {
     let world = World::new("General:\n  ListenPort: seven\n  Typo: 1\nAdmin:\n  ListenAddress: nowhere\n");
     let report = world.check();
     let file = world.path().join("orderer.yaml").display().to_string();
@@ -221,7 +221,7 @@ fn everything_that_is_wrong_in_the_file_is_told_at_once_with_its_line() {
 }
 
 #[test]
-fn a_part_of_the_data_folder_that_cannot_be_used_is_found() {
+fn unusable_data_subfolder_is_reported() {
     let world = World::good("");
     fs::create_dir(world.path().join("data")).expect("a folder");
     fs::write(world.path().join("data/chains"), "in the way").expect("written");
@@ -231,7 +231,7 @@ fn a_part_of_the_data_folder_that_cannot_be_used_is_found() {
 }
 
 #[test]
-fn authorities_that_are_not_there_are_warned_of_and_keep_nobody_from_starting() {
+fn missing_ca_files_warn_without_preventing_startup() {
     let world = World::good("").with("ORDERER_GENERAL_TLS_ROOTCAS", "[/no/such/ca.crt]");
     let report = world.check();
     assert!(report.would_start(), "{}", report.text());
@@ -240,7 +240,7 @@ fn authorities_that_are_not_there_are_warned_of_and_keep_nobody_from_starting() 
 }
 
 #[test]
-fn what_a_start_would_stumble_over_is_found_before_it() {
+fn startup_failures_are_detected_in_advance() {
     let node = node_folder();
     let other = testing::vectors().join("crypto/ordererOrganizations/ord.vec.test/orderers/o2.ord.vec.test");
     let (node, other) = (node.display().to_string(), other.display().to_string());
@@ -305,7 +305,7 @@ fn two_listeners_at_one_address_are_found() {
 }
 
 #[test]
-fn an_address_in_use_is_no_problem_since_the_node_may_run() {
+fn address_in_use_is_only_a_warning() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("an address").to_string();
     let report = World::good("")
@@ -320,7 +320,7 @@ fn an_address_in_use_is_no_problem_since_the_node_may_run() {
 }
 
 #[test]
-fn a_private_key_that_others_can_read_is_warned_of() {
+fn readable_private_key_causes_a_warning() {
     let world = World::good("");
     let key = world.path().join("server.key");
     fs::copy(node_folder().join("tls/server.key"), &key).expect("copied");
@@ -342,7 +342,7 @@ fn a_private_key_that_others_can_read_is_warned_of() {
 }
 
 #[test]
-fn a_certificate_that_listeners_share_is_warned_of_once() {
+fn shared_certificate_causes_only_one_warning() {
     let file = |name: &str| node_folder().join("tls").join(name).display().to_string();
     let report = World::good("")
         .with(
@@ -364,7 +364,7 @@ fn a_certificate_that_listeners_share_is_warned_of_once() {
 }
 
 #[test]
-fn a_file_system_with_little_room_is_warned_of_once() {
+fn low_disk_space_causes_only_one_warning() {
     let guard = crate::config::DiskGuard {
         min_free_bytes: u64::MAX,
         resume_free_bytes: u64::MAX,

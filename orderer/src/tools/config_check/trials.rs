@@ -1,4 +1,4 @@
-//! Tries what the node would do at its start, without changing anything.
+//! Performs a dry run of the node's startup steps.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,10 +24,10 @@ use crate::server::local_msp::{self, LocalMspError};
 use crate::server::tls_files;
 use crate::tls::{Acceptor, OwnPairs, TlsError};
 
-/// Folders that a start opens in `FileLedger.Location`. Any of them may belong to another user.
+/// Folders in `FileLedger.Location` that the node opens at startup. Any of them may belong to another user.
 const DATA_FOLDERS: [&str; 4] = ["chains", INDEX, "pendingops/join", "pendingops/remove"];
 
-/// All trials, in the order of a start.
+/// Runs all checks in startup order.
 pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
     let mut findings = vec![logging(environment)];
     findings.extend(log_format(environment));
@@ -81,7 +81,7 @@ fn log_format(environment: &Environment) -> Option<Finding> {
     Some(problem(Code::InvalidSetting, error.to_string()))
 }
 
-/// The node's identity, and what fetching blocks needs.
+/// Checks the node's identity and the files needed to fetch blocks.
 fn identity(config: &Config) -> Vec<Finding> {
     let general = &config.general;
     let identity = match local_msp::load(general) {
@@ -130,7 +130,7 @@ fn signature(identity: &SigningIdentity, label: &str) -> Finding {
     }
 }
 
-/// The certificate for outgoing calls, and the authorities.
+/// Checks the client certificate and CAs for outgoing calls.
 fn calls(config: &Config) -> Finding {
     let general = &config.general;
     let cluster = OwnPairs::read(general).and_then(|own| Cluster::new(general, &own, Arc::default()));
@@ -138,9 +138,9 @@ fn calls(config: &Config) -> Finding {
         (Err(error), _) => problem(tls_code(&error), format!("calls to other orderers: {error}")),
         (Ok(_), Some(lack)) => warning(
             Code::SuspiciousSetting,
-            format!("this node cannot take part in channels with several orderers: {lack}"),
+            format!("this node cannot participate in channels with several orderers: {lack}"),
         ),
-        (Ok(_), None) => ok("calls to other orderers: certificate, key and authorities are valid"),
+        (Ok(_), None) => ok("calls to other orderers: certificate, key and CAs are valid"),
     }
 }
 
@@ -206,9 +206,7 @@ fn tls(config: &Config, place: &Listener<'_>) -> Option<Finding> {
         Acceptor::for_grpc(Some(settings), time_max)
     };
     Some(match acceptor {
-        Ok(_) => ok(format!(
-            "TLS of the {name} listener: certificate and key belong together"
-        )),
+        Ok(_) => ok(format!("TLS of the {name} listener: certificate and key match")),
         Err(error) => problem(tls_code(&error), format!("TLS of the {name} listener: {error}")),
     })
 }
@@ -239,7 +237,7 @@ fn folders(config: &Config) -> Vec<Finding> {
     findings
 }
 
-/// The warnings about certificates that the node would log, one for each: listeners often share theirs.
+/// Returns the certificate warnings that the node would log, one per certificate, since listeners often share one.
 fn dates(config: &Config) -> Vec<Finding> {
     let (now, mut all) = (SystemTime::now(), files::all(config));
     let mut seen = BTreeSet::new();

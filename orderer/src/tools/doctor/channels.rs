@@ -1,4 +1,4 @@
-//! Checks this node's place in the configs in force of its channels.
+//! Checks this node's membership in the current config of each of its channels.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ use crate::config::{CertificatePair, Config, Listen, ServerTls};
 use crate::server::local_msp;
 use crate::tls::{TlsError, files};
 
-/// Longest time for each answer of the running node.
+/// Timeout for each request to the running node.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// Code of the warning about a key in the files that the node does not use yet.
 const NEW_KEY: &str = "new_key";
@@ -39,9 +39,9 @@ const NEW_KEY: &str = "new_key";
 pub(super) enum AccessError {
     #[error(transparent)]
     File(#[from] std::io::Error),
-    #[error("no block: {0}")]
+    #[error("not a block: {0}")]
     Block(#[from] prost::DecodeError),
-    #[error("no config block: {0}")]
+    #[error("not a config block: {0}")]
     Config(#[from] configtx::bundle::BundleError),
     #[error(transparent)]
     Sealed(#[from] protos::block::SealError),
@@ -55,7 +55,7 @@ pub(super) enum AccessError {
     Tls(#[from] sdk::tls::TlsError),
     #[error(transparent)]
     Admin(#[from] AdminError),
-    #[error("no answer within {ANSWER_TIME_MAX:?}")]
+    #[error("no response within {ANSWER_TIME_MAX:?}")]
     Timeout(#[from] tokio::time::error::Elapsed),
 }
 
@@ -68,7 +68,7 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
     } else {
         of_files(blocks)
     };
-    // With a new key the files are not what the node uses, and the warning has the next step.
+    // With a new key, the node is not using the files on disk, and the warning already gives the next step.
     let has_new_key = status.reasons.iter().any(|reason| reason.code == NEW_KEY);
     for bundle in &configs {
         if !has_new_key && !reports_refused_identity(&status, bundle) {
@@ -78,7 +78,9 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
             Ok(tls) => tls,
             Err(reason) => {
                 let place = format!("channel {}", bundle.channel_id());
-                let what = format!("its consenters cannot be dialled with this node's certificate: {reason}");
+                let what = format!(
+                    "cannot connect to the channel's consenters with this node's certificate: {reason}"
+                );
                 findings.push(Finding::problem(Code::ClientCertificateUnusable, place, what));
                 continue;
             }
@@ -90,7 +92,8 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
     findings
 }
 
-/// What only the running node knows of itself: its settings may differ from the file, and its devices may fail.
+/// Returns the findings that only the running node can report: its settings may differ from the file, and its devices
+/// may fail.
 fn of_process(status: &NodeStatus) -> impl Iterator<Item = Finding> {
     let is_own = |reason: &&Reason| {
         [NEW_KEY, "disk_full", "disk_hangs", "hsm_failing"].contains(&reason.code.as_str())
@@ -145,9 +148,8 @@ async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<F
         Ok(listed) => listed,
         Err(error) => {
             let place = format!("admin listener {}", config.admin.listen);
-            let what = format!("the channels of this node were not looked at: {error}");
-            let next =
-                "start the node and run this again; or give config blocks of another node with --block";
+            let what = format!("cannot check this node's channels: {error}");
+            let next = "start the node and run this command again, or pass config blocks from another node with --block";
             return (
                 Vec::new(),
                 vec![Finding::warning(Code::AdminUnreachable, place, what).with_next(next)],
@@ -167,7 +169,7 @@ async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<F
         match config_of(&admin, &entry.name).await {
             Ok(bundle) => configs.push(bundle),
             Err(reason) if problems.is_empty() => findings.push(without_config(&entry.name, &reason)),
-            // What is wrong with the channel explains it.
+            // The channel's own problems explain the error.
             Err(_) => {}
         }
         findings.extend(problems);
@@ -177,12 +179,13 @@ async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<F
 
 fn without_config(name: &str, reason: &AccessError) -> Finding {
     let next = format!(
-        "fetch its config from a node that orders it (ordain channel fetch {name} config), and give it with --block"
+        "fetch the channel's config from a node that orders it (ordain channel fetch {name} config), and \
+         pass it with --block"
     );
     Finding::warning(
         Code::ConfigUnavailable,
         format!("channel {name}"),
-        format!("its config was not looked at: {reason}"),
+        format!("cannot check the channel's config: {reason}"),
     )
     .with_next(next)
 }
@@ -199,8 +202,8 @@ pub(super) fn admin(config: &Config) -> Result<AdminClient, AccessError> {
     Ok(AdminClient::new(&address, tls.as_ref())?)
 }
 
-/// How to call a listener of this node. Its own certificate belongs to the orderer organisation, which the listener usually
-/// admits.
+/// Returns the address and TLS settings for calling one of this node's listeners. The listener's own certificate
+/// belongs to the orderer organisation, which the listener usually admits.
 pub(super) fn own_listener(
     listen: &Listen,
     tls: Option<&ServerTls>,
@@ -221,7 +224,7 @@ pub(super) fn own_listener(
     Ok((address, Some(client_tls(Some(&own), &authorities)?)))
 }
 
-/// An address to call: a listener on all interfaces has none itself.
+/// Returns the address to dial, using loopback for a listener on all interfaces.
 fn dialled(listen: &Listen) -> String {
     if matches!(listen.host.as_str(), "" | "0.0.0.0" | "::") {
         format!("127.0.0.1:{}", listen.port)
@@ -230,7 +233,7 @@ fn dialled(listen: &Listen) -> String {
     }
 }
 
-/// TLS as in this node's calls to other orderers.
+/// Returns the TLS settings that this node uses to call other orderers.
 fn own_tls(config: &Config, authorities: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
     client_tls(config.general.cluster.client.as_ref(), authorities)
 }
@@ -253,7 +256,7 @@ fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result
     Ok(ClientTls::for_authorities(authorities, shown)?)
 }
 
-/// Whether the config knows this node, and others accept what it signs.
+/// Checks that the config lists this node and that other nodes accept its signatures.
 fn own_standing(config: &Config, bundle: &Bundle) -> Vec<Finding> {
     let place = format!("this node in {}", bundle.channel_id());
     let members = consenters(None).members(bundle, &ConsenterMetadata::default());
@@ -272,7 +275,7 @@ fn own_signature(config: &Config, bundle: &Bundle) -> Option<Finding> {
     let error = accepts_signer(bundle, &identity).err()?;
     let place = format!("this node in {}", bundle.channel_id());
     let (subject, msp_id) = (identity.certificate().subject(), identity.msp_id());
-    let what = format!("nobody will take the blocks that it signs, as {subject} of {msp_id}: {error}");
+    let what = format!("blocks that this node signs as {subject} of {msp_id} will be rejected: {error}");
     Some(Finding::problem(Code::SignerRejected, place, what))
 }
 
@@ -297,15 +300,15 @@ fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Findi
         is(&member.client_tls_cert, &client),
     ) {
         (true, true) => {
-            let what = format!("it is the consenter {address}, with the certificates that the config has");
+            let what = format!("this node is consenter {address}, and its certificates match the config");
             return Some(Finding::ok(place, what));
         }
         (false, _) => "server",
         (true, false) => "client",
     };
     let what = format!(
-        "it is the consenter {address}, but the config has another {wrong} TLS certificate for it: other orderers \
-         refuse it"
+        "this node is consenter {address}, but the config lists a different {wrong} TLS certificate for it, \
+         so other orderers reject it"
     );
     Some(
         Finding::problem(Code::ConsenterKeyMismatch, place, what)
@@ -316,7 +319,7 @@ fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Findi
 /// No consenter has this node's keys. If one has its port, the certificate was replaced.
 fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
     let Some(member) = at_own_address(config, members) else {
-        let what = "it is none of the consenters, so it follows";
+        let what = "this node is not a consenter, so it is a follower";
         return Finding::ok(place, what);
     };
     let own = own_certificate(config);
@@ -326,14 +329,14 @@ fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
         certificate::line(&member.server_tls_cert),
     );
     let what = format!(
-        "the config has another key for {address}, which looks like this node: with these files it only follows, and \
-         other orderers refuse it\nthis node: {own}\nin config: {expected}"
+        "the config lists a different key for {address}, which appears to be this node: with these files it \
+         cannot vote, and other orderers reject it\nthis node: {own}\nin config: {expected}"
     );
     Finding::problem(Code::ConsenterKeyMismatch, place, what)
         .with_next(key_mismatch_advice(&address, members.len()))
 }
 
-/// The member that other orderers reach where this node listens.
+/// Returns the member whose address matches this node's listener.
 pub(super) fn at_own_address<'a>(config: &Config, members: &'a [Member]) -> Option<&'a Member> {
     let general = &config.general;
     let listener = general.cluster.listener.as_ref();
@@ -346,7 +349,7 @@ pub(super) fn at_own_address<'a>(config: &Config, members: &'a [Member]) -> Opti
     })
 }
 
-/// The TLS certificate that this node shows other orderers; empty if it cannot be read.
+/// Returns the TLS certificate that this node presents to other orderers; empty if it cannot be read.
 fn own_certificate(config: &Config) -> Vec<u8> {
     let file = config.general.cluster_server_certificate();
     file.map(|file| fs::read(file).unwrap_or_default())

@@ -1,4 +1,5 @@
-//! This node's place in BFT channels, whose consenters are recognised by the keys of their enrolment certificates.
+//! Checks this node's membership in BFT channels, whose consenters are identified by the keys of their enrolment
+//! certificates.
 
 use std::slice;
 
@@ -31,14 +32,18 @@ pub(super) fn own_place(
         return Some(with_own_key(config, place, member, members));
     }
     let Some(member) = at_own_address(config, members) else {
-        return Some(Finding::ok(place, "it is none of the consenters, so it follows"));
+        return Some(Finding::ok(
+            place,
+            "this node is not a consenter, so it is a follower",
+        ));
     };
     let what = format!(
-        "the config has another enrolment key for {}, which looks like this node: with this one it only follows",
+        "the config lists a different enrolment key for {}, which appears to be this node: with its current \
+         key the node cannot vote",
         member.address()
     );
-    let next = "give General.LocalMSPDir its old certificate and key back, and restart the node. A renewed certificate needs \
-                the same key";
+    let next = "restore the old certificate and key in General.LocalMSPDir, and restart the node. A renewed certificate \
+         must use the same key";
     Some(Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next(next))
 }
 
@@ -48,25 +53,27 @@ fn with_own_key(config: &Config, place: &str, member: &Member, members: &[Member
     let is_at_own_address = at_own_address(config, slice::from_ref(member)).is_some();
     if let Some(here) = at_own_address(config, members).filter(|_| !is_at_own_address) {
         let what = format!(
-            "it listens as the consenter {}, but has the enrolment key of {address}",
+            "this node listens as consenter {}, but has the enrolment key of {address}",
             here.address()
         );
-        return Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next("give General.LocalMSPDir the certificate and key of this node, and restart it. If it has them, the config is wrong: \
-             docs/operating/bft.md#wrong-identities");
+        return Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next(
+            "put this node's certificate and key in General.LocalMSPDir, and restart it. If they are already \
+             there, the config is wrong: docs/operating/bft.md#wrong-identities",
+        );
     }
     let own = &config.general.local_msp_id;
     match member.identity.as_ref().map(|identity| &identity.msp_id) {
         Some(listed) if listed != own => Finding::problem(
             Code::ConsenterIdentityMismatch,
             place,
-            format!("it is the consenter {address} of {listed}, but General.LocalMSPID is {own}"),
+            format!("this node is consenter {address} of {listed}, but General.LocalMSPID is {own}"),
         )
         .with_next(format!(
             "set General.LocalMSPID to {listed}, and restart the node"
         )),
         _ => Finding::ok(
             place,
-            format!("it is the consenter {address}, with the enrolment key that the config has"),
+            format!("this node is consenter {address}, and its enrolment key matches the config"),
         ),
     }
 }

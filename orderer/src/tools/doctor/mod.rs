@@ -1,4 +1,4 @@
-//! `orderer doctor`: what is wrong with this node, seen from its own machine, and what to do next.
+//! `orderer doctor`: diagnoses this node from its own machine and suggests fixes.
 //!
 //! ```text
 //! config check ──> settings, files, keys, folders, dates ──┐
@@ -12,11 +12,11 @@
 //! | module | holds |
 //! |---|---|
 //! | `ports` | the process that listens on a port |
-//! | `running` | what the running node says of its channels |
-//! | `channels` | configs in force, and this node's place in them |
-//! | `enrolment` | its place in BFT channels |
+//! | `running` | channel status reported by the running node |
+//! | `channels` | current configs, and this node's membership in them |
+//! | `enrolment` | this node's membership in BFT channels |
 //!
-//! Why there is one here and one in `ordain`: `docs/adr/020-two-doctors.md`. Nothing is made or changed.
+//! `docs/adr/020-two-doctors.md` explains why `ordain` has a separate doctor. This command changes nothing.
 
 mod channels;
 mod enrolment;
@@ -35,34 +35,32 @@ use crate::config::{Config, Environment, locate};
 /// Exit status for problems and warnings.
 const FOUND: u8 = 2;
 
-const TEACHING: &str = "\
-What it does: everything that orderer config check does, and then: who has the node's ports; what the running node says is
-wrong with its channels; the config in force of each channel; whether this node's certificates are those that the
-configs have for it; and every other consenter, dialled with this node's certificate. Each finding says what, where, and
-what to do next, the worst first. Nothing is made or changed. Run it as the user the node runs as.
+const TEACHING: &str = "Runs all checks of orderer config check, then checks: which processes use the node's ports; the channel \
+     problems\nthat the running node reports; the current config of each channel; whether this node's \
+     certificates match those in\nthe configs; and whether every other consenter can be reached with this node's \
+     certificate.\nEach finding gives the problem, its location and the next step, most severe first. The \
+     command changes nothing. Run\nit as the same user as the node.\n\nExamples:\n  orderer \
+     doctor                                         use the file that the node would use\n  \
+     FABRIC_CFG_PATH=/etc/my-node orderer doctor\n  orderer doctor --block mychannel.block                 if \
+     the node does not start, use another node's config \
+     from\n                                                         ordain channel fetch mychannel config -o \
+     mychannel.block\n  orderer doctor --json | jq '.findings[] | select(.severity != \"ok\")'\n\nExit status: 0 \
+     no problems; 1 invalid command line; 2 problems or warnings.\nTo diagnose a whole cluster remotely, use \
+     ordain doctor.";
 
-Examples:
-  orderer doctor                                         the file that a start would find
-  FABRIC_CFG_PATH=/etc/my-node orderer doctor
-  orderer doctor --block mychannel.block                 the node does not start: the config from another node's
-                                                         ordain channel fetch mychannel config -o mychannel.block
-  orderer doctor --json | jq '.findings[] | select(.severity != \"ok\")'
-
-Exit status: 0 nothing wrong; 1 the command line; 2 problems or warnings. From outside, for a whole cluster: ordain doctor.";
-
-/// What to look at.
+/// Arguments of `orderer doctor`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = TEACHING)]
 pub struct Arguments {
-    /// A config block of a channel, in place of asking the running node; may be repeated
+    /// Use this channel config block instead of querying the running node; may be repeated
     #[arg(long, value_name = "FILE")]
     block: Vec<PathBuf>,
-    /// Print one JSON object, for programs
+    /// Print one JSON object
     #[arg(long)]
     json: bool,
 }
 
-/// The exit status tells whether there are findings.
+/// Runs the diagnosis. The exit status indicates whether there are findings.
 pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
     let diagnosis = Diagnosis {
         findings: examine(arguments, environment),
@@ -98,7 +96,7 @@ fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
         Err(error) => findings.push(Finding::problem(
             Code::ResourceLimit,
             "this machine",
-            format!("nothing can be dialled: {error}"),
+            format!("cannot open network connections: {error}"),
         )),
     }
     findings

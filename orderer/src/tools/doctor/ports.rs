@@ -44,14 +44,14 @@ fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Find
     let place = format!("{name} listener {listen}");
     match holder {
         Some(ListeningProcess { id, name }) if name == OWN_NAME => {
-            Finding::ok(place, format!("process {id} ({name}) listens there"))
+            Finding::ok(place, format!("process {id} ({name}) is listening on this port"))
         }
         Some(ListeningProcess { id, name: other }) => {
-            let what = format!("process {id} ({other}) has the port, and it is no orderer");
+            let what = format!("the port is in use by process {id} ({other}), which is not an orderer");
             Finding::problem(Code::PortInUse, place, what)
         }
         None => {
-            let what = "somebody has the port, and this user may not see who";
+            let what = "the port is in use by a process that this user cannot inspect";
             let next = format!(
                 "run this as the node's user or as root, or: ss -ltnp 'sport = :{}'",
                 listen.port
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_of_another_program_is_a_problem_and_our_own_is_none() {
+    fn port_is_problem_only_if_another_program_uses_it() {
         let listen = Listen {
             host: "127.0.0.1".to_owned(),
             port: 7050,
@@ -137,7 +137,7 @@ mod tests {
         let finding = taken("general", &listen, Some(&by("nginx")));
         assert_eq!(
             finding.what,
-            "process 7 (nginx) has the port, and it is no orderer"
+            "the port is in use by process 7 (nginx), which is not an orderer"
         );
         assert_eq!(taken("general", &listen, Some(&by("orderer"))).next, None);
         assert!(taken("general", &listen, None).next.unwrap().contains("ss -ltnp"));

@@ -1,4 +1,4 @@
-//! What the running node says of its channels in `/readyz`, or at least at its admin listener.
+//! Queries the running node's channel status from `/readyz`, falling back to its admin listener.
 
 use client::operations::OperationsClient;
 use client::status::{NodeAccess, NodeStatus, cluster_status};
@@ -6,10 +6,10 @@ use client::status::{NodeAccess, NodeStatus, cluster_status};
 use super::channels::{admin, own_listener};
 use crate::config::Config;
 
-/// None if it does not run, or cannot be asked.
+/// Returns `None` if the node is not running or cannot be queried.
 pub(super) async fn status(config: &Config) -> Option<NodeStatus> {
     let listen = &config.operations.listen;
-    // Another port is free at each start.
+    // Port 0 resolves to a different port at each start.
     let operations = (listen.port != 0).then(|| {
         let (address, tls) = own_listener(listen, config.operations.tls.as_ref()).ok()?;
         OperationsClient::new(&address, tls.as_ref()).ok()

@@ -34,7 +34,7 @@ Examples:
 
 Exit status: 0 done, or nothing to do; 1 invalid command line, the node runs, or something cannot be read or written.";
 
-/// What `orderer ledger accept-copy` can be told.
+/// Arguments of `orderer ledger accept-copy`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
     #[command(flatten)]
@@ -48,10 +48,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     folder.check()?;
     let usage = folder.look()?; // keeps the node from starting meanwhile
     if usage.is_running() {
-        let what = format!("a node runs on {}", folder.location.display());
+        let what = format!("a node is running on {}", folder.location.display());
         return Err(Failure::new(what).hint("stop it, then run the command again"));
     }
-    // From here on the lock of the logs does that.
+    // From here on, the lock on the logs prevents the node from starting.
     let logs = StoppedLogs::open(config).map_err(Failure::new)?;
     drop(usage);
     let (ledgers, own) = (folder.open()?, OwnKey::read(&config.general)?);
@@ -65,9 +65,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let lines = channels
         .iter()
-        .map(|channel| format!("channel {channel}: this node votes again from its next start on"));
+        .map(|channel| format!("channel {channel}: this node will vote again after its next start"));
     let text = if channels.is_empty() {
-        "nothing to do: no channel was found to be copied, and no BFT log is lost".to_owned()
+        "nothing to do: no copied channel was found, and no BFT log is lost".to_owned()
     } else {
         lines.collect::<Vec<_>>().join("\n")
     };

@@ -11,7 +11,7 @@ use protos::{BlockNumber, ChannelId, SealedBlock};
 use super::folder::Folder;
 use crate::server;
 
-/// The blocks from some block on and before the first one of the disk, in order.
+/// Iterates in order over the archived blocks from a given block up to the first block on disk.
 pub(super) struct ArchivedBlocks {
     archive: ChannelArchive,
     left: Range<BlockNumber>,
@@ -38,8 +38,8 @@ impl ArchivedBlocks {
             .and_then(|config| config.ledger.archive.as_ref())
         else {
             return Err(
-                Failure::new(format!("{pruned}, and no archive is set")).hint(format!(
-                    "give --config FILE with FileLedger.Archive, or export what there is with --from {first}"
+                Failure::new(format!("{pruned}, and no archive is configured")).hint(format!(
+                    "pass --config FILE with FileLedger.Archive, or export the available blocks with --from {first}"
                 )),
             );
         };
@@ -66,7 +66,9 @@ impl ArchivedBlocks {
                 String::new()
             };
             let failure = Failure::new(format!("{pruned}, and its archive lacks block {gap}"));
-            return Err(failure.hint(format!("export what there is with {before}--from {oldest}")));
+            return Err(failure.hint(format!(
+                "export the available blocks with {before}--from {oldest}"
+            )));
         }
         Ok(Some(Self {
             archive,

@@ -1,4 +1,4 @@
-//! Reads a channel's folder in order; while a node writes to it, only what is durable.
+//! Reads a channel's folder in order. While a node is writing to it, only durable blocks are returned.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub(super) enum BlockError {
 /// An [`Inspection`] that keeps blocks back until they are known to be durable.
 pub(super) struct DurableReader {
     inspection: Inspection,
-    /// None: all blocks count.
+    /// Blocks not yet known to be durable. `None` if all blocks are returned immediately.
     held: Option<VecDeque<InspectedRecord>>,
     is_synced: bool,
     unfinished: Option<Damage>,
@@ -62,7 +62,7 @@ impl DurableReader {
         }
     }
 
-    /// After the last block: the first of those that were left out, since the file could not be synced.
+    /// After the last block, returns the first block that was omitted because the file could not be synced.
     pub(super) fn first_held_back(&self) -> Option<BlockNumber> {
         match self.held.as_ref()?.front()? {
             InspectedRecord::Block { block, .. } => Some(block.number()),
@@ -83,7 +83,7 @@ impl DurableReader {
         self.inspection.file(place)
     }
 
-    /// After the last block: a write that was never finished, or is still going on.
+    /// After the last block, returns any write that is incomplete or still in progress.
     pub(super) fn unfinished(&self) -> Option<&Damage> {
         self.unfinished.as_ref()
     }

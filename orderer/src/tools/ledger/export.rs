@@ -36,13 +36,13 @@ damaged.";
 const FILE_MODE: u32 = 0o600;
 const WRITE_BYTES: usize = 1 << 20;
 
-/// What `orderer ledger export` can be told.
+/// Arguments of `orderer ledger export`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The channel
+    /// Channel to export
     #[arg(value_parser = |text: &str| ChannelId::parse(text), required_unless_present = "channel_flag")]
     channel: Option<ChannelId>,
-    /// The channel, instead of the argument
+    /// Channel to export, as an alternative to the positional argument
     #[arg(long = "channel", value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text), conflicts_with = "channel")]
     channel_flag: Option<ChannelId>,
     /// File to write; - for standard output
@@ -59,7 +59,7 @@ pub(super) struct Arguments {
     yes: bool,
     #[command(flatten)]
     folder: FolderArguments,
-    /// Print what was written as one JSON object (not with -o -)
+    /// Print the result as one JSON object (not with -o -)
     #[arg(long)]
     json: bool,
 }
@@ -67,7 +67,7 @@ pub(super) struct Arguments {
 impl Arguments {
     fn channel(&self) -> Result<&ChannelId, Failure> {
         let given = self.channel.as_ref().or(self.channel_flag.as_ref());
-        given.ok_or_else(|| Failure::new("no channel is given"))
+        given.ok_or_else(|| Failure::new("no channel specified"))
     }
 }
 
@@ -78,20 +78,20 @@ struct ExportReport {
     last: u64,
     blocks: u64,
     bytes: u64,
-    /// Of the file.
+    /// SHA-256 hash of the file.
     sha256: String,
     /// Header hash of the last block.
     newest_hash: String,
 }
 
-/// Where the blocks come from, in this order.
+/// The block sources, read in this order.
 struct Blocks {
     archived: Option<ArchivedBlocks>,
     disk: DurableReader,
 }
 
 impl Blocks {
-    /// `due` is the number that it should have.
+    /// Returns the next block. `due` is its expected number.
     fn next(&mut self, due: u64) -> Result<Option<SealedBlock>, Failure> {
         let archived = self.archived.as_mut().map(ArchivedBlocks::next_block);
         match archived.transpose()?.flatten() {
@@ -106,9 +106,11 @@ impl Blocks {
 
 fn next_step(damaged: u64) -> String {
     match damaged.checked_sub(1) {
-        None => "orderer ledger verify names everything that is damaged".to_owned(),
+        None => "run orderer ledger verify to list all corrupt blocks".to_owned(),
         Some(last) => {
-            format!("orderer ledger verify names what is damaged; --to {last} copies what is before it")
+            format!(
+                "run orderer ledger verify to list the corrupt blocks; --to {last} copies the blocks before them"
+            )
         }
     }
 }
@@ -140,7 +142,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         if io::stdout().is_terminal() {
             return Err(
                 Failure::new("blocks are not text, and standard output is a terminal")
-                    .hint("name a file with -o, or pipe it on"),
+                    .hint("specify a file with -o, or pipe the output to another command"),
             );
         }
         copy(arguments, reading, io::stdout().lock(), &bar).map(|(exported, _)| exported)?
@@ -173,7 +175,8 @@ fn confirm_replacing(arguments: &Arguments) -> Result<(), Failure> {
         return Ok(());
     };
     let (file, bytes, from) = (arguments.output.display(), existing.len(), arguments.from);
-    let notice = format!("{file} exists ({bytes} bytes), and is replaced by the blocks from {from} on");
+    let notice =
+        format!("{file} exists ({bytes} bytes), and will be replaced by the blocks starting at {from}");
     cli::prompt::confirm_loss(arguments.yes, &notice, "replace it", "nothing was exported")
 }
 
@@ -217,7 +220,7 @@ fn copy<W: Write>(
             .as_ref()
             .is_some_and(|previous| block.previous_hash() != previous.hash())
         {
-            let what = format!("block {number} does not name the hash of the block before it");
+            let what = format!("the previous hash in block {number} does not match the preceding block");
             return Err(damaged(what).hint(next_step(number)));
         }
         if number >= arguments.from {
@@ -235,7 +238,7 @@ fn copy<W: Write>(
     }
     if let Some(Damage { file, offset, .. }) = reading.disk.unfinished() {
         let file = file.display();
-        eprintln!("{file} ends with an incomplete write from byte {offset} on, which was not copied");
+        eprintln!("{file} ends with an incomplete write at byte {offset}, which was not copied");
     }
     let channel = arguments.channel()?;
     let newest = previous.ok_or_else(|| Failure::new(format!("channel {channel} has no block")))?;

@@ -16,13 +16,14 @@ use crate::config::{self, Config, environment};
 
 const CHAINS: &str = "chains";
 
-/// Which data folder.
+/// Arguments that select the data folder.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct FolderArguments {
-    /// orderer.yaml of the node, for the data folder, the raft log and the node's certificate [default: as the node finds it]
+    /// Read the data folder, raft log and certificate paths from this orderer.yaml [default: the file that the node
+    /// would use]
     #[arg(long, value_name = "FILE", conflicts_with = "location")]
     config: Option<PathBuf>,
-    /// The data folder itself, without any orderer.yaml
+    /// Use this data folder without reading orderer.yaml
     #[arg(long, value_name = "FOLDER")]
     location: Option<PathBuf>,
 }
@@ -37,7 +38,7 @@ pub(super) struct Folder {
 /// Whether a node uses the folder.
 #[derive(Debug)]
 pub(super) enum FolderLock {
-    /// None does, and none can start while this is held.
+    /// No node is running, and none can start while this lock is held.
     Free { _held: Option<File> },
     /// A node runs on it.
     Running,
@@ -62,7 +63,7 @@ impl FolderArguments {
         let file = match &self.config {
             Some(file) => std::path::absolute(file).unwrap_or_else(|_| file.clone()),
             None => config::locate(&environment).map_err(|error| {
-                Failure::new(error).hint("name the file with --config, or the folder with --location")
+                Failure::new(error).hint("specify the file with --config, or the folder with --location")
             })?,
         };
         let config = Config::read(&file, &environment).map_err(Failure::new)?;
@@ -74,13 +75,13 @@ impl FolderArguments {
 }
 
 impl Folder {
-    /// The settings, which `what` cannot do without.
+    /// Returns the settings, or an error stating that `what` requires them.
     pub(super) fn settings(&self, what: &str) -> Result<&Config, Failure> {
         self.config.as_ref().ok_or_else(|| {
             Failure::new(format!(
                 "{what} needs the node's orderer.yaml, for its certificate and the folder of its raft log"
             ))
-            .hint("give --config FILE in place of --location")
+            .hint("pass --config FILE instead of --location")
         })
     }
 
@@ -89,7 +90,7 @@ impl Folder {
         let location = &self.location;
         if !location.is_dir() {
             return Err(Failure::new(format!("{} is not a folder", location.display()))
-                .hint("name the node's data folder (FileLedger.Location) with --location"));
+                .hint("specify the node's data folder (FileLedger.Location) with --location"));
         }
         match ledger::foreign::find(location) {
             Ok(None) if !location.join(CHAINS).is_dir() => {
@@ -98,7 +99,7 @@ impl Folder {
                     location.display()
                 );
                 Err(Failure::new(what)
-                    .hint("name the node's data folder (FileLedger.Location) with --location"))
+                    .hint("specify the node's data folder (FileLedger.Location) with --location"))
             }
             Ok(None) => Ok(()),
             Ok(Some(file)) => Err(Failure::new(FactoryError::Foreign {
@@ -112,7 +113,8 @@ impl Folder {
         }
     }
 
-    /// Checks whether a node runs on it, and keeps one from starting meanwhile. Writes nothing.
+    /// Checks whether a node is running on the folder, and prevents one from starting while the lock is held. Writes
+    /// nothing.
     pub(super) fn look(&self) -> Result<FolderLock, Failure> {
         let path = self.location.join(LOCK_FILE);
         let file = match File::open(&path) {
@@ -131,7 +133,7 @@ impl Folder {
         }
     }
 
-    /// Opens it to write. The node must be stopped.
+    /// Opens the folder for writing. The node must be stopped.
     pub(super) fn open(&self) -> Result<LedgerFactory, Failure> {
         LedgerFactory::open(LedgerOptions::at(&self.location)).map_err(|error| match error {
             FactoryError::Locked { .. } => {
@@ -161,7 +163,7 @@ impl Folder {
             .collect())
     }
 
-    /// Names in `chains` that are no channels: unfinished imports, and foreign files.
+    /// Returns the entries of `chains` that are not channels: unfinished imports and foreign files.
     pub(super) fn strangers(&self) -> Result<(Vec<String>, Vec<String>), Failure> {
         let names = self.entries(CHAINS)?.into_iter();
         let strangers = names.filter(|name| ChannelId::parse(name).is_err());
@@ -196,10 +198,10 @@ pub(super) fn names(channels: &BTreeSet<ChannelId>) -> String {
     names.join(", ")
 }
 
-/// MB and blocks a second.
+/// Formats the throughput in MB/s and blocks/s.
 pub(super) fn speed(bytes: u64, blocks: u64, took: Duration) -> String {
     let seconds = took.as_secs_f64().max(0.001);
-    #[expect(clippy::cast_precision_loss, reason = "for people")]
+    #[expect(clippy::cast_precision_loss, reason = "only used for display")]
     let (megabytes, blocks) = (bytes as f64 / 1e6, blocks as f64);
     format!(
         "{megabytes:.1} MB in {seconds:.1} s, {:.0} MB/s, {:.0} blocks/s",

@@ -1,4 +1,4 @@
-//! `orderer ledger import`: restores a channel from copies, or from the data folder of a reference orderer.
+//! `orderer ledger import`: restores a channel from copies, or from the data folder of a Fabric orderer.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -41,7 +41,7 @@ Examples:
 Exit status: 0 the channels are imported; 1 invalid command line, or something cannot be read or written; 2 the blocks
 are damaged or forged, and nothing was imported.";
 
-/// What `orderer ledger import` can be told.
+/// Arguments of `orderer ledger import`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
     /// Files to import, in order; - for standard input
@@ -68,7 +68,7 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let members = &arguments.members;
     if !arguments.reference.is_wanted() && (members.others_run || arguments.reference.names_channels()) {
-        return Err(Failure::new("--others-run and --channel go with --fabric"));
+        return Err(Failure::new("--others-run and --channel require --fabric"));
     }
     let folder = arguments.folder.resolve()?;
     if arguments.reference.is_wanted() {
@@ -114,7 +114,7 @@ fn compare(
         (Some(genesis), Some(first))
             if first.number() == genesis.number() && first.hash() != genesis.hash() =>
         {
-            Err(damaged("the first block of the copy is not the one of --genesis"))
+            Err(damaged("the first block of the copy does not match --genesis"))
         }
         _ => Ok(block),
     }
@@ -186,7 +186,7 @@ impl Copies {
     }
 }
 
-/// Why a copy cannot be read further.
+/// Converts an error from reading a copy into a command failure.
 pub(super) fn broken(error: RecordsError) -> Failure {
     match error {
         RecordsError::Read { .. } => Failure::new(error),

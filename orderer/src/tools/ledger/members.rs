@@ -27,7 +27,7 @@ use crate::tls::files;
 /// Digits of the newest block's hash that distinguish two chains of the same height.
 const HASH_DIGITS: usize = 16;
 
-/// What of `orderer ledger import` is about the members of a channel.
+/// Arguments of `orderer ledger import` that concern channel members.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct MemberArguments {
     /// Read and verify, print what would be imported, and change nothing
@@ -106,9 +106,9 @@ impl FromStr for StoppedAt {
 
 /// The public keys that identify this node to other orderers.
 pub(super) struct OwnKey {
-    /// Of its cluster listener; none without TLS.
+    /// The cluster listener's key; `None` without TLS.
     listener: Option<TlsKey>,
-    /// Of its enrolment certificate, by which BFT consenters know each other; none where there is none to read.
+    /// The enrolment certificate's key, which identifies BFT consenters; `None` if it cannot be read.
     enrolment: Option<PublicKey>,
 }
 
@@ -127,7 +127,7 @@ impl OwnKey {
         })
     }
 
-    /// This node in `members`.
+    /// Finds this node in `members`.
     pub(super) fn among<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
         let is_self = |one: &&Member| match (&one.identity, &self.enrolment) {
             (Some(identity), Some(key)) => identity.has_key(key),
@@ -195,7 +195,7 @@ pub(super) struct Logs<'a> {
     arguments: &'a MemberArguments,
     own: OwnKey,
     kept: StoppedLogs,
-    /// The operator must say how a member starts.
+    /// Whether the operator must specify how a member starts.
     must_be_told: bool,
 }
 
@@ -231,7 +231,7 @@ impl<'a> Logs<'a> {
         let Some(own) = self.own.among(&members) else {
             return Ok(None);
         };
-        // A channel with only its first block starts its log by itself.
+        // A channel with only its genesis block starts its log automatically.
         if taken.newest.number() == BlockNumber::GENESIS || !self.is_told(taken)? {
             return Ok(None);
         }
@@ -255,7 +255,7 @@ impl<'a> Logs<'a> {
             Some(said) if *said == here => Ok(true),
             Some(said) => {
                 let what = format!(
-                    "channel {channel} ends here at {here}, not at {said}; nothing of it was imported"
+                    "channel {channel} ends here at {here}, not at {said}; the channel was not imported"
                 );
                 Err(Failure::new(what).hint(
                     "all members must import the same chain, the longest that any of them has: copy its blocks to \
@@ -264,8 +264,8 @@ impl<'a> Logs<'a> {
             }
             None if self.must_be_told && !self.arguments.others_run => {
                 let what = format!(
-                    "this node is a consenter of channel {channel}, and it is not known whether the others run; \
-                     nothing of it was imported"
+                    "this node is a consenter of channel {channel}, and it is not known whether the other \
+                     members are running; the channel was not imported"
                 );
                 Err(Failure::new(what).hint(format!(
                     "if all members of the channel are stopped and move together, pass --all-stopped-at {here} on \
@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_all_stopped_is_said_in_one_word() {
+    fn all_stopped_at_is_parsed_from_one_argument() {
         let said: StoppedAt = "ch.1@12@5AC01DC39D2EE0F1".parse().unwrap();
         assert_eq!(said.to_string(), "ch.1@12@5ac01dc39d2ee0f1");
         for wrong in [

@@ -1,4 +1,4 @@
-//! `orderer ledger`: checks a data folder, copies channels out of it, and brings channels into one.
+//! `orderer ledger`: verifies a data folder, and exports and imports channels.
 //!
 //! ```text
 //! folder ──> Inspection (ledger) ──> Sequence: links, configs ──> pipeline: data hashes, signatures ──> verify: problems
@@ -9,22 +9,22 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `folder` | which data folder, and whether a node uses it |
-//! | `durable_reader` | what a channel's folder holds; while a node writes to it, only what is durable |
-//! | `sequence` | a chain as it is read: what is checked in order, and against which config |
-//! | `pipeline` | the checks that need no order, on all processors |
-//! | `verify`, `witnesses` | `orderer ledger verify`; what the index and the raft log say of a chain |
-//! | `problem` | what was found, in words and as JSON |
-//! | `records` | a portable copy as it is read |
+//! | `folder` | locates the data folder and detects a running node |
+//! | `durable_reader` | reads a channel's folder; only durable blocks while a node is writing |
+//! | `sequence` | sequential checks of a chain, tracking the current config |
+//! | `pipeline` | order-independent checks, on all CPUs |
+//! | `verify`, `witnesses` | `orderer ledger verify`; cross-checks with the index and the raft log |
+//! | `problem` | findings, as text and JSON |
+//! | `records` | reads a portable copy |
 //! | `overlap` | skips blocks that several copies have |
 //! | `export`, `import` | the commands of these names |
-//! | `staging` | a chain on its way into a folder |
+//! | `staging` | stages a chain during import |
 //! | `members` | this node among a channel's members, and the raft log it begins with |
-//! | `reference` | `import --fabric`: channels of a reference orderer |
+//! | `reference` | `import --fabric`: channels of a Fabric orderer |
 //! | `accept_copy` | accepts a data folder that was moved or restored, or has lost BFT logs |
 //!
-//! Kept here: verify and export never write into the data folder. A channel that is imported is there as a whole, every
-//! block verified, or not at all.
+//! Invariants: verify and export never write to the data folder. A channel is imported completely, with every block
+//! verified, or not at all.
 
 mod accept_copy;
 mod archived;
@@ -86,7 +86,7 @@ enum Action {
     /// Import a channel from a copy, or from the data folder of a Fabric orderer
     #[command(after_help = import::TEACHING)]
     Import(import::Arguments),
-    /// Let a node vote again whose data folder was moved or restored, or whose BFT log is lost
+    /// Let a node vote again after its data folder was moved or restored, or its BFT log was lost
     #[command(after_help = accept_copy::TEACHING)]
     AcceptCopy(accept_copy::Arguments),
 }
@@ -101,7 +101,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Blocks are not what they should be.
+/// Returns a failure that reports corrupt blocks.
 fn damaged(what: impl Display) -> Failure {
     Failure::new(what).with_status(DAMAGED)
 }
@@ -113,7 +113,7 @@ fn progress(bytes: u64, what: &str) -> ProgressBar {
     bar
 }
 
-/// Prints a line of results. The exit status says what was found, even if nobody reads the rest.
+/// Prints a result line. Write errors are ignored, because the exit status still reports the result.
 fn say(line: impl Display) {
     let _ = cli::output::line(line);
 }

@@ -14,7 +14,7 @@ const HASHES_MAX: usize = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Overlap {
-    /// Of the blocks before `next`, oldest first.
+    /// Hashes of the blocks before `next`, oldest first.
     hashes: VecDeque<Hash>,
     next: u64,
 }
@@ -41,8 +41,8 @@ impl Overlap {
         match age.and_then(|age| self.hashes.get(self.hashes.len().checked_sub(age)?)) {
             None => Ok(false),
             Some(hash) if hash == block.hash() => Ok(true),
-            Some(_) => Err(damaged(format!("the copies have two different blocks {number}"))
-                .hint("nothing was imported; they are of two chains, so pass only the files of one")),
+            Some(_) => Err(damaged(format!("the copies contain two different versions of block {number}"))
+                .hint("nothing was imported; the files belong to two different chains, so pass only the files of one chain")),
         }
     }
 }
@@ -72,6 +72,9 @@ mod tests {
         let mut overlap = Overlap::default();
         overlap.is_repeated(&block(0, 1)).unwrap();
         let error = overlap.is_repeated(&block(0, 2)).unwrap_err();
-        assert!(error.to_string().contains("two different blocks 0"), "{error}");
+        assert!(
+            error.to_string().contains("two different versions of block 0"),
+            "{error}"
+        );
     }
 }

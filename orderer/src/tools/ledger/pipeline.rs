@@ -1,4 +1,4 @@
-//! Runs checks that need no order on all processors, with results in order and bounded memory.
+//! Runs order-independent checks on all CPUs, with ordered results and bounded memory.
 //!
 //! While one batch is checked, the next one is read. A batch has up to [`BATCH_BYTES`], or one larger block; two are in
 //! memory at a time.
@@ -10,7 +10,7 @@ use super::sequence::Job;
 
 /// Bytes of blocks in a batch.
 const BATCH_BYTES: usize = 8 << 20;
-/// Most blocks in a batch: small ones have their cost, too.
+/// Maximum blocks per batch, since small blocks also have overhead.
 const BATCH_BLOCKS: usize = 4096;
 
 /// Runs all jobs of `next`, and passes each to `done` in order. Ends with the first error of either.
@@ -24,7 +24,7 @@ pub(super) fn run<E>(
         let jobs = Mutex::new(batch.iter_mut());
         let ahead = std::thread::scope(|scope| {
             for _ in 1..helpers {
-                // If it cannot start, the others do its share.
+                // If a thread cannot be spawned, the other threads do its work.
                 let _ = std::thread::Builder::new().spawn_scoped(scope, || work(&jobs));
             }
             let ahead = gather(&mut next);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use protos::{BlockNumber, ChannelId};
 use serde::Serialize;
 
-/// A fault, with its place and advice.
+/// A problem, with its location and advice.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Problem {
     /// For scripts: record, missing-blocks, link, content, signatures, config, last-config, channel, raft-metadata, index,
@@ -65,7 +65,7 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut place = String::new();
         if let Some(channel) = &self.channel {
-            let _ = write!(place, "channel {channel}, "); // a String takes everything
+            let _ = write!(place, "channel {channel}, "); // writing to a `String` cannot fail
         }
         match (self.block, self.last_block) {
             (Some(first), Some(last)) if first != last => {
@@ -95,9 +95,9 @@ impl fmt::Display for Problem {
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct ChannelReport {
     pub(super) channel: String,
-    /// Blocks from block 0 on without a gap.
+    /// Number of consecutive blocks starting at block 0.
     pub(super) height: u64,
-    /// Valid blocks, also behind gaps.
+    /// Number of valid blocks, including those after gaps.
     pub(super) blocks: u64,
     pub(super) bytes: u64,
     pub(super) config_blocks: u64,
@@ -106,7 +106,7 @@ pub(super) struct ChannelReport {
     pub(super) newest_block: Option<u64>,
     pub(super) newest_hash: Option<String>,
     pub(super) problems: Vec<Problem>,
-    /// Remarks that are no faults.
+    /// Informational notes.
     pub(super) notes: Vec<String>,
 }
 
@@ -114,7 +114,7 @@ pub(super) struct ChannelReport {
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Report {
     pub(super) location: PathBuf,
-    /// A node was running on it.
+    /// Whether a node was running on the folder.
     pub(super) in_use: bool,
     pub(super) sound: bool,
     pub(super) channels: Vec<ChannelReport>,

@@ -6,7 +6,7 @@ use bytes::{Buf as _, Bytes};
 use protos::SealedBlock;
 use protos::block_file::{self, NUMBER_BYTES_MAX};
 
-/// Longest record in bytes: a wrong length must not fill the memory.
+/// Maximum record size in bytes, so that a corrupt length cannot exhaust memory.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 const READ_BYTES: usize = 1 << 20;
 
@@ -51,14 +51,14 @@ impl<R: Read> Records<R> {
             return Ok(None);
         };
         let mut bytes = Vec::new();
-        // Grows with the bytes that exist, whatever the length says.
+        // The buffer grows with the bytes actually read, regardless of the declared length.
         let read = self.input.by_ref().take(len).read_to_end(&mut bytes);
         read.map_err(|source| self.unreadable(source))?;
         if (bytes.len() as u64) < len {
             return Err(self.torn());
         }
-        let block =
-            block_file::read(Bytes::from(bytes)).ok_or_else(|| self.no_block("its parts do not fill it"))?;
+        let block = block_file::read(Bytes::from(bytes))
+            .ok_or_else(|| self.no_block("the record's fields do not match its length"))?;
         let block = SealedBlock::seal(&block).map_err(|_| self.no_block("it has no header"))?;
         self.offset += prefix + len;
         Ok(Some(block))
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_was_cut_anywhere_but_between_records_is_torn() {
+    fn copy_truncated_inside_a_record_is_torn() {
         let whole = copy(2);
         for len in 1..whole.len() {
             let outcome = read(&whole[..len]);
@@ -147,16 +147,20 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_lies_is_an_error_and_no_memory() {
+    fn oversized_length_fails_without_allocating() {
         let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
         assert!(read(&huge).unwrap_err().contains("the length is not valid"));
         assert!(read(&[0xff; 11]).unwrap_err().contains("the length is not valid"));
-        // 1 GiB less a byte, and nothing there.
+        // Declares 1 GiB minus one byte, with no data.
         assert!(
             read(&[0xff, 0xff, 0xff, 0xff, 3])
                 .unwrap_err()
                 .contains("ends in the middle")
         );
-        assert!(read(&[3, 0, 0, 9]).unwrap_err().contains("do not fill"));
+        assert!(
+            read(&[3, 0, 0, 9])
+                .unwrap_err()
+                .contains("do not match its length")
+        );
     }
 }

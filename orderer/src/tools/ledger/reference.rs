@@ -1,4 +1,4 @@
-//! `orderer ledger import --fabric`: channels out of the data folder of a reference orderer, which is only read.
+//! `orderer ledger import --fabric`: imports channels from the data folder of a Fabric orderer without modifying it.
 //!
 //! ```text
 //! chains/<channel>/blockfile_* ──> ReferenceBlocks ──> verified ──> a channel here
@@ -27,13 +27,13 @@ const CHAINS: &str = "chains";
 const JOINS: &str = "pendingops/join";
 const JOIN_SUFFIX: &str = ".join";
 
-/// What of `orderer ledger import` is about reference orderers.
+/// Arguments of `orderer ledger import` that concern Fabric orderers.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ReferenceArguments {
-    /// Data folder of a Fabric orderer, to copy its channels; nothing is changed there
+    /// Copy the channels from this Fabric orderer data folder, without modifying it
     #[arg(long, value_name = "FOLDER")]
     fabric: Option<PathBuf>,
-    /// With --fabric: only this channel; may be repeated
+    /// With --fabric: import only this channel; may be repeated
     #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text))]
     channel: Vec<ChannelId>,
 }
@@ -57,7 +57,7 @@ pub(super) fn run(
     let source = Source::open(arguments)?;
     let config = target.config.as_ref().ok_or_else(|| {
         Failure::new("--fabric needs the node's orderer.yaml, not only its folder")
-            .hint("give --config FILE in place of --location")
+            .hint("pass --config FILE instead of --location")
     })?;
     refuse_same(&source.location, target)?;
     if members.dry_run {
@@ -76,7 +76,7 @@ pub(super) fn run(
     Ok(())
 }
 
-/// A reference orderer's data folder, and the channels to import.
+/// A Fabric orderer's data folder, and the channels to import.
 struct Source {
     location: PathBuf,
     channels: Vec<ChannelId>,
@@ -103,7 +103,7 @@ impl Source {
         if !is_reference || (found.channels.is_empty() && found.joins.is_empty()) {
             let what = format!("{location} is not the data folder of a Fabric orderer with channels");
             return Err(Failure::new(what)
-                .hint("name its FileLedger.Location: it has the folders `chains` and `index`"));
+                .hint("specify its FileLedger.Location, which contains the folders `chains` and `index`"));
         }
         let wanted = &arguments.channel;
         let is_there =
@@ -132,7 +132,7 @@ impl Source {
         Ok(())
     }
 
-    /// Leaves out the system channel of Fabric 2. This program has no use for it, and would never be ready with it.
+    /// Skips the Fabric 2 system channel, which this node does not use and which would keep it from becoming ready.
     fn set_system_channel_apart(&mut self) -> Result<(), Failure> {
         for channel in mem::take(&mut self.channels) {
             let first = self.open_blocks(&channel)?.next();
@@ -147,7 +147,7 @@ impl Source {
         Ok(())
     }
 
-    /// Names the channels that are not imported, with what to do; not on standard output if programs read that.
+    /// Prints the skipped channels with next steps; to standard error in JSON mode.
     fn tell_of_left_out(&self, json: bool) {
         for channel in &self.system {
             let text = format!(
@@ -212,7 +212,7 @@ impl Source {
             newest_hash: hex::encode(taken.newest.hash()),
             raft_log_begins_at: logs.begin(&taken)?,
         };
-        // Last: an existing channel has its log.
+        // Finish last, so that an existing channel always has its log.
         taken.incoming.finish().map_err(refused)?;
         Ok(imported)
     }
@@ -234,7 +234,7 @@ fn next(blocks: &mut ReferenceBlocks, bar: &ProgressBar) -> Result<Option<Sealed
     Ok(block)
 }
 
-/// Refuses to import from the folder that is imported to.
+/// Rejects an import whose source and target are the same folder.
 fn refuse_same(source: &Path, target: &Folder) -> Result<(), Failure> {
     let same = match (source.canonicalize(), target.location.canonicalize()) {
         (Ok(source), Ok(target)) => source == target,

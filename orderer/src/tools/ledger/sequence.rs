@@ -13,31 +13,31 @@ use protos::{BlockNumber, ChannelId, SealedBlock};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fault {
     pub(super) kind: Kind,
-    /// For people.
+    /// Human-readable description.
     pub(super) text: String,
 }
 
 /// The kind of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It does not follow the block before it.
+    /// The block does not link to the preceding block.
     Link,
-    /// Its entries do not fit its header, or cannot be decoded.
+    /// The entries do not match the header, or cannot be decoded.
     Content,
-    /// Its signatures do not satisfy its config.
+    /// The signatures do not satisfy the config.
     Signatures,
-    /// Its config is invalid, or does not follow the one before it.
+    /// The config is invalid, or does not follow the preceding config.
     Config,
-    /// It names a wrong config block.
+    /// The block refers to the wrong config block.
     LastConfig,
-    /// It belongs to another channel.
+    /// The block belongs to another channel.
     Channel,
-    /// Its consenter metadata does not fit its config.
+    /// The consenter metadata does not match the config.
     Consenter,
 }
 
 impl Kind {
-    /// For scripts.
+    /// Returns the machine-readable name.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Link => "link",
@@ -80,7 +80,7 @@ impl Fault {
     }
 }
 
-/// A block with its faults so far, and what is still to be checked.
+/// A block with the faults found so far and its pending checks.
 pub(super) struct Job {
     pub(super) block: SealedBlock,
     /// Where it was read, if known.
@@ -97,7 +97,7 @@ impl Job {
         self.faults.extend(errors.map(|error| Fault::of(number, &error)));
     }
 
-    /// Why the chain must not be imported. Faults that only the consenter looks at do not count, since others accept
+    /// Returns the fault that prevents an import. Consenter metadata faults are ignored, because other nodes accept
     /// such blocks.
     pub(super) fn refusal(&self) -> Option<&Fault> {
         self.faults.iter().find(|fault| fault.kind != Kind::Consenter)
@@ -112,7 +112,7 @@ pub(super) struct Sequence {
     consenters: ConsenterTable,
     /// The newest consenter metadata.
     carried: ConsenterMetadata,
-    /// Blocks are missing since then, so the next one need not follow it.
+    /// Set if blocks are missing since `carried` was read, so the next metadata need not follow it.
     is_behind_gap: bool,
     /// Blocks whose signatures could not be checked, since the config before them is missing.
     unchecked: Option<(BlockNumber, BlockNumber)>,
@@ -137,7 +137,7 @@ impl Sequence {
         self.newest.as_ref()
     }
 
-    /// The config in force after it, if known.
+    /// Returns the current config after the latest block, if known.
     pub(super) fn bundle(&self) -> Option<&Bundle> {
         self.chain.bundle().map(|bundle| &**bundle)
     }
@@ -157,7 +157,7 @@ impl Sequence {
         self.unchecked
     }
 
-    /// Notes missing blocks: the next one links to nothing, and a config may be missing.
+    /// Records a gap: the next block has no predecessor to link to, and a config may be missing.
     pub(super) fn skip(&mut self) {
         self.newest = None;
         self.is_behind_gap = true;

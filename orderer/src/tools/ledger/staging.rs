@@ -43,10 +43,10 @@ pub(super) fn take<'a>(
             let mut sequence = sequence.borrow_mut();
             if sequence.newest().is_none() && block.number().0 != 0 {
                 let what = format!(
-                    "the first block is block {}, and a chain begins with block 0",
+                    "the first block is block {}, but a chain begins with block 0",
                     block.number()
                 );
-                return Err(Failure::new(what).hint("give the copies from block 0 on, in order"));
+                return Err(Failure::new(what).hint("pass the copies in order, starting from block 0"));
             }
             Ok(Some(sequence.take(block, None)))
         },
@@ -98,7 +98,7 @@ impl<'a> ImportWriter<'a> {
     fn put(&mut self, job: &Job, channel: Option<&ChannelId>) -> Result<(), Failure> {
         if let Some(fault) = job.refusal() {
             return Err(damaged(&fault.text).hint(
-                "nothing was imported: the copy is damaged, or is of another channel; use another copy",
+                "nothing was imported: the copy is corrupt or belongs to another channel; use another copy",
             ));
         }
         let channel = channel.ok_or_else(|| damaged("the first block names no channel"))?;
@@ -131,7 +131,7 @@ impl<'a> ImportWriter<'a> {
     }
 }
 
-/// Why a chain is not imported.
+/// Converts an import error into a command failure with advice.
 pub(super) fn refused(error: ImportError) -> Failure {
     let next = match &error {
         ImportError::Exists { .. } => {

@@ -1,4 +1,4 @@
-//! `orderer ledger verify`: checks all that can be checked without other nodes.
+//! `orderer ledger verify`: runs all checks that do not need other nodes.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -45,16 +45,16 @@ const NEXT_FORGED: &str = "do not serve this chain: compare the block with anoth
 const NEXT_FOREIGN: &str =
     "move the file away, or copy the channels of such a folder with `orderer ledger import --fabric`";
 
-const NEXT_KEPT: &str = "start the node: it takes a damaged one from its archive or from other nodes; else remove the channel \
-                         from this node and join it again";
+const NEXT_KEPT: &str = "start the node, which restores a corrupt block from its archive or from other nodes; if that fails, remove \
+     the channel from this node and join it again";
 
 /// Prefixes of our files in a channel's folder.
 const PREFIXES: [&str; 3] = ["blocks-", "kept-", "config."];
 
-/// What `orderer ledger verify` can be told.
+/// Arguments of `orderer ledger verify`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Channels to check [default: all of the folder]
+    /// Channels to check [default: all channels in the folder]
     #[arg(value_name = "CHANNEL", value_parser = |text: &str| ChannelId::parse(text))]
     channels: Vec<ChannelId>,
     /// A channel to check, instead of the argument; may be repeated
@@ -104,7 +104,7 @@ pub(super) fn check(
     let found = folder.channels()?;
     if let Some(unknown) = channels.iter().find(|channel| !found.contains(*channel)) {
         let what = format!("{} has no channel {unknown}", folder.location.display());
-        return Err(Failure::new(what).hint(format!("it has: {}", names(&found))));
+        return Err(Failure::new(what).hint(format!("available channels: {}", names(&found))));
     }
     let witnesses = Witnesses::gather(folder, &mut report)?;
     let chosen: Vec<_> = match channels {
@@ -153,7 +153,7 @@ fn print_channel(checked: &ChannelReport) {
 fn print_rest(report: &Report) {
     if report.in_use {
         say(format!(
-            "note: a node runs on {}; its durable blocks were checked, its index and raft log were not",
+            "note: a node is running on {}; its durable blocks were checked, its index and raft log were not",
             report.location.display()
         ));
     }
@@ -206,7 +206,7 @@ struct Check<'a> {
     in_newest_file: Vec<DamagedPart>,
     /// The first missing block before the end.
     hole: Option<BlockNumber>,
-    /// Number of blocks at another place than in the index, and the first of them.
+    /// Number of blocks whose position differs from the index, and the first such block.
     misplaced: (u64, Option<BlockNumber>),
     bar: ProgressBar,
 }
@@ -283,7 +283,7 @@ impl<'a> Check<'a> {
                 Some(InspectedRecord::Missing { file, from, to }) => {
                     self.hole.get_or_insert(from);
                     self.sequence.skip();
-                    let what = format!("{} blocks before this file are not there", to.0 - from.0);
+                    let what = format!("{} blocks are missing before this file", to.0 - from.0);
                     let last = BlockNumber(to.0.saturating_sub(1));
                     self.add(
                         Problem::new("missing-blocks", what, NEXT_DAMAGE)
@@ -370,7 +370,7 @@ impl<'a> Check<'a> {
             self.hole.get_or_insert(first.damage.block);
             if !self.in_use {
                 self.report.notes.push(format!(
-                    "{} ends with an incomplete write from byte {} on: the next start removes it",
+                    "{} ends with an incomplete write at byte {}: the next start removes it",
                     first.damage.file.display(),
                     first.damage.offset
                 ));
@@ -391,7 +391,7 @@ impl<'a> Check<'a> {
         let indexed = self.witnesses.indexed(self.channel);
         let end = self.sequence.newest().map_or(Height::EMPTY, SealedBlock::height);
         if indexed > end && self.hole.is_none() {
-            let what = format!("the index has {indexed} blocks as durable, but the files end after {end}");
+            let what = format!("the index records {indexed} durable blocks, but the files end after {end}");
             let last = BlockNumber(indexed.0.saturating_sub(1));
             self.hole = Some(BlockNumber(end.0));
             self.add(Problem::new("missing-blocks", what, NEXT_DAMAGE).blocks(BlockNumber(end.0), last));
@@ -425,14 +425,13 @@ impl<'a> Check<'a> {
         let begins = self.reading.inspection().first();
         if begins > BlockNumber::GENESIS {
             self.report.notes.push(format!(
-                "it is pruned: before block {begins} only the blocks that it is verified by are here; the archive was not checked"
+                "the channel is pruned: before block {begins} only the blocks needed for verification are on \
+                 disk; the archive was not checked"
             ));
         }
         if let Some((first, last)) = self.sequence.unchecked() {
             if first < begins && self.report.problems.is_empty() {
-                let what = format!(
-                    "a block that has to stay when the chain is pruned is gone, before block {first}"
-                );
+                let what = format!("a block that pruning must keep is missing before block {first}");
                 self.add(Problem::new("missing-blocks", what, NEXT_KEPT).blocks(first, first));
             }
             self.report.notes.push(format!(
@@ -441,12 +440,12 @@ impl<'a> Check<'a> {
         }
         if let Some(first) = self.reading.first_held_back() {
             self.report.notes.push(format!(
-                "from block {first} on it was not checked: the newest file cannot be synced"
+                "blocks from {first} onward were not checked: the newest file cannot be synced"
             ));
         } else if self.report.blocks == 0 && self.report.problems.is_empty() {
             self.report
                 .notes
-                .push("it has no block; the next start removes it".to_owned());
+                .push("the channel has no blocks; the next start removes it".to_owned());
         }
         let entries = chain.list().map_err(Failure::new)?;
         for entry in entries

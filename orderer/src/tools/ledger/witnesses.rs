@@ -25,10 +25,10 @@ use crate::multichannel::consenters::StoppedLogs;
 
 pub(super) const NEXT_INDEX: &str = "nothing is lost: stop the node and delete the folder `index-v2`, and the next \
                                      start builds it again from the blocks; then check the disk for other damage";
-const NEXT_RAFT_LOG: &str = "such a member must not vote and only follows: remove it from the channel's consenters and add it again; an only \
-     member begins a new log when it starts (docs/operating/recover.md)";
-const NEXT_BFT_LOG: &str = "start the node: it takes part again once the other consenters have ordered more blocks; if they have \
-                            no quorum without it, see docs/operating/recover.md#bft-members";
+const NEXT_RAFT_LOG: &str = "this member must not vote and runs as a follower: remove it from the channel's consenters and add it again; \
+     a sole member starts a new log at startup (docs/operating/recover.md)";
+const NEXT_BFT_LOG: &str = "start the node: it votes again once the other consenters have ordered more blocks; if they have no quorum \
+     without it, see docs/operating/recover.md#bft-members";
 const NEXT_MARKER: &str =
     "delete the file, or replace it by a config block of the channel, before the next start";
 
@@ -37,7 +37,7 @@ const UNUSED_SUFFIX: &str = ".reserved";
 const JOINS: &str = "pendingops/join";
 const REMOVALS: &str = "pendingops/remove";
 
-/// What to do where the log of a channel with this config has lost something.
+/// Returns the advice for data loss in the log of a channel with this config.
 pub(super) fn next_for_log(config: &Bundle) -> &'static str {
     if Requirements::for_config(config).listed_identities {
         NEXT_BFT_LOG
@@ -52,7 +52,7 @@ pub(super) struct Witnesses {
     logs: StoppedLogs,
     /// None without settings or TLS.
     own: Option<OwnKey>,
-    /// Last, so that the copies are deleted after they are closed.
+    /// Declared last, so that the copies are deleted after they are closed.
     copies: Option<TempDir>,
 }
 
@@ -69,7 +69,7 @@ impl Witnesses {
             return Ok(gathered);
         }
         let copies = tempfile::tempdir().map_err(|error| {
-            Failure::new(format!("cannot make a temporary folder: {error}")).hint("set TMPDIR")
+            Failure::new(format!("cannot create a temporary folder: {error}")).hint("set TMPDIR")
         })?;
         gathered.index = open_index(&folder.location, copies.path(), report)?;
         match &folder.config {
@@ -91,7 +91,7 @@ impl Witnesses {
         height.and_then(Result::ok).unwrap_or(Height::EMPTY)
     }
 
-    /// True if the index has another place for a block.
+    /// Returns true if the index records a different position for the block.
     pub(super) fn is_elsewhere(
         &self,
         channel: &ChannelId,
@@ -116,7 +116,7 @@ impl Witnesses {
         let members = consenters(None).members(bundle, metadata).ok().flatten();
         let log = self.logs.of(&bundle.orderer().consensus_type.kind);
         let (Some(members), Some(log), Ok(newest)) = (members, log, newest.decode()) else {
-            return LogCheck::Good; // a block that cannot be read is told with the others
+            return LogCheck::Good; // an undecodable block is reported with the other block problems
         };
         log.judge(&LedgerEnd {
             channel,
@@ -216,7 +216,7 @@ fn look_at_join(path: PathBuf, name: &str, report: &mut Report) {
     let what = match joined {
         Err(error) => format!("the channel cannot be joined with this file: {error}"),
         Ok(bundle) if bundle.channel_id().as_str() != channel => {
-            format!("its block is of channel {}", bundle.channel_id())
+            format!("the file's block belongs to channel {}", bundle.channel_id())
         }
         Ok(_) => {
             return report.notes.push(format!(

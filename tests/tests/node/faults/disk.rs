@@ -274,7 +274,7 @@ async fn mismatched_join_file_quarantines_channel_until_removed() {
     fs::write(&file, other.encode_to_vec()).expect("written");
     network.node.start();
     let envelope = network.signer().transaction(Bytes::from_static(b"x")).bytes;
-    let text = "quarantined: join file: cannot join: the channel's ledger begins with another block";
+    let text = "quarantined: join file: cannot join: the channel's ledger starts with a different block";
     assert_refused(&network, envelope, Status::ServiceUnavailable, text).await;
     let again = network.join_with(network.genesis()).await;
     assert!(

@@ -1,4 +1,4 @@
-//! BFT channels: who orders them, and who follows.
+//! Consenter and follower roles in BFT channels.
 
 use configtx::identity::SigningIdentity;
 use consensus::bft::BftValidator;
@@ -27,7 +27,7 @@ fn node_of(identity: SigningIdentity, fakes: &Fakes, folder: &Path) -> Arc<Manag
 }
 
 #[tokio::test]
-async fn a_consenter_is_known_by_its_enrolment_key_and_orders_at_once() {
+async fn consenter_recognised_by_enrolment_key_orders_immediately() {
     let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(STRANGER));
     let manager = node_of(bft_consenter(4), &fakes, folder.path());
     let joined = manager.join(bft_block(1, 0)).await.unwrap();
@@ -37,7 +37,7 @@ async fn a_consenter_is_known_by_its_enrolment_key_and_orders_at_once() {
 }
 
 #[tokio::test]
-async fn whoever_follows_keeps_the_signatures_of_all_who_signed() {
+async fn follower_keeps_all_block_signatures() {
     let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(STRANGER));
     let manager = node_of(bft_consenter(5), &fakes, folder.path());
     let joined = manager.join(bft_block(1, 0)).await.unwrap();
@@ -60,7 +60,7 @@ async fn whoever_follows_keeps_the_signatures_of_all_who_signed() {
 }
 
 #[tokio::test]
-async fn a_node_that_had_lost_its_raft_log_takes_part_in_a_bft_channel_under_the_same_id() {
+async fn node_with_lost_raft_log_keeps_id_in_bft() {
     let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(STRANGER));
     let manager = node_of(bft_consenter(1), &fakes, folder.path());
     let joined = manager.join(bft_block(1, 0)).await.unwrap();
@@ -77,7 +77,7 @@ async fn a_node_that_had_lost_its_raft_log_takes_part_in_a_bft_channel_under_the
 }
 
 #[tokio::test]
-async fn a_channel_whose_consenters_have_ed25519_keys_is_not_joined() {
+async fn channel_with_ed25519_consenters_cannot_be_joined() {
     let (folder, fakes) = (tempfile::tempdir().unwrap(), Fakes::on(STRANGER));
     let manager = node_of(bft_consenter(1), &fakes, folder.path());
     let genesis = std::fs::read(testing::vectors().join("blocks/bft-four.block")).unwrap();

@@ -1,4 +1,4 @@
-//! What a crash can leave of a join or a removal, state by state, and what the next start makes of it.
+//! Startup recovery from each state that a crash during a join or removal can leave.
 
 use protos::SealedBlock;
 
@@ -11,7 +11,7 @@ const TEMPORARY_JOIN_FILE: &str = "pendingops/join/raft-three.join~";
 const MARKER: &str = "pendingops/remove/raft-three.remove";
 const CHAIN: &str = "chains/raft-three";
 
-/// A data folder as a crash has left it.
+/// A data folder in a post-crash state.
 struct Folder(tempfile::TempDir);
 
 impl Folder {
@@ -52,7 +52,7 @@ impl Folder {
     }
 }
 
-/// One state, who opens it, and how the channel stands then: height, and whether it is ordered.
+/// A post-crash state, the host that opens it, and the expected height and ordering status.
 struct State {
     what: &'static str,
     make: fn(&Folder),
@@ -60,7 +60,7 @@ struct State {
     expected: Option<(u64, bool)>,
 }
 
-/// Every step of a join with the genesis block, in the order of the steps, then of one with a later block.
+/// Each step, in order, of a join with the genesis block, followed by those of a join with a later block.
 const JOINS: [State; 10] = [
     State {
         what: "the join file is being written",
@@ -143,7 +143,7 @@ const JOINS: [State; 10] = [
 ];
 
 #[tokio::test]
-async fn a_crash_at_any_step_of_a_join_is_finished_at_the_next_start() {
+async fn interrupted_join_is_completed_on_restart() {
     for State {
         what,
         make,
@@ -153,7 +153,7 @@ async fn a_crash_at_any_step_of_a_join_is_finished_at_the_next_start() {
     {
         let folder = Folder::new();
         make(&folder);
-        // Twice: the first start must not leave anything that the second stumbles over.
+        // Start twice: the first start must not leave state that breaks the second.
         for round in 1..=2 {
             let manager = open_with(folder.path(), &Fakes::on(host));
             let found = manager.get(CHANNEL).map(|channel| {
@@ -172,7 +172,7 @@ async fn a_crash_at_any_step_of_a_join_is_finished_at_the_next_start() {
 }
 
 #[tokio::test]
-async fn a_join_file_that_cannot_be_read_does_not_matter_to_a_channel_with_blocks() {
+async fn unreadable_join_file_is_ignored_if_blocks_exist() {
     for (blocks, expected) in [(0, None), (2, Some(2))] {
         let folder = Folder::new();
         folder.put(JOIN_FILE, b"\xff");
@@ -202,7 +202,7 @@ const REMOVALS: [Removal; 4] = [
 ];
 
 #[tokio::test]
-async fn a_crash_at_any_step_of_a_removal_is_finished_at_the_next_start() {
+async fn interrupted_removal_is_completed_on_restart() {
     for (what, make) in REMOVALS {
         let folder = Folder::new();
         make(&folder);
@@ -210,7 +210,7 @@ async fn a_crash_at_any_step_of_a_removal_is_finished_at_the_next_start() {
         let fakes = Fakes::on(MEMBER);
         let manager = open_with(folder.path(), &fakes);
         assert!(manager.get(CHANNEL).is_none(), "{what}");
-        // The consenter's log goes before the marker does: else a channel of this name would begin with it.
+        // The consenter's log is deleted before the marker; otherwise a new channel with this name would inherit it.
         assert_eq!(*fakes.consenter.removed.lock(), [name()], "{what}");
         for path in [JOIN_FILE, CHAIN, MARKER] {
             assert!(!folder.has(path), "{what}: {path}");
@@ -222,7 +222,7 @@ async fn a_crash_at_any_step_of_a_removal_is_finished_at_the_next_start() {
 }
 
 #[tokio::test]
-async fn a_removal_that_cannot_be_finished_at_the_start_is_shown_and_keeps_its_marker() {
+async fn failed_removal_at_startup_is_reported_and_keeps_marker() {
     let folder = Folder::new();
     folder.put_blocks(2);
     folder.put(MARKER, b"");

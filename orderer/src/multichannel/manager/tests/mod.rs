@@ -29,7 +29,7 @@ fn open(folder: &Path) -> Arc<Manager> {
     Arc::new(opened.unwrap())
 }
 
-/// Sends one message through checks and chain; ready when it is durable.
+/// Validates and orders one message. Completes when it is durable.
 async fn order(manager: &Manager, channel: &str, text: &str) -> Result<BlockNumber, Refusal> {
     let message = testing::message(&testing::client(), channel, text);
     Ok(submit(manager, message).await?.await.unwrap())
@@ -59,7 +59,7 @@ async fn close(manager: Arc<Manager>) {
     let context = Arc::downgrade(manager.node());
     let weak = Arc::downgrade(&manager);
     drop(manager);
-    // With the tasks of the channels go their ledgers.
+    // The ledgers are closed when the channel tasks exit.
     testing::until(|| weak.strong_count() == 0 && context.strong_count() == 0).await;
 }
 
@@ -105,7 +105,7 @@ async fn written_blocks_carry_metadata_and_a_good_signature() {
 }
 
 #[tokio::test]
-async fn a_second_join_is_refused_and_a_bad_block_names_its_fault() {
+async fn duplicate_join_and_invalid_block_are_rejected_with_reason() {
     let folder = tempfile::tempdir().unwrap();
     let manager = open(folder.path());
     manager.join(Genesis::solo("ch").block()).await.unwrap();
@@ -176,7 +176,7 @@ async fn one_damaged_channel_is_quarantined_and_the_others_run() {
 }
 
 #[tokio::test]
-async fn a_closed_intake_is_service_unavailable_and_halting_writes_what_was_taken() {
+async fn closed_intake_rejects_and_halt_writes_accepted_envelopes() {
     let folder = tempfile::tempdir().unwrap();
     let manager = open(folder.path());
     let mut genesis = Genesis::solo("ch");
@@ -214,7 +214,7 @@ async fn an_unknown_channel_is_a_bad_request() {
 }
 
 #[tokio::test]
-async fn a_batch_is_judged_up_to_its_first_refusal() {
+async fn batch_validation_stops_at_first_rejection() {
     let folder = tempfile::tempdir().unwrap();
     let manager = open(folder.path());
     manager.join(Genesis::solo("ch").block()).await.unwrap();
@@ -240,7 +240,7 @@ fn batch_size(manager: &Manager, messages: u32) -> Bytes {
 }
 
 #[tokio::test]
-async fn a_config_update_becomes_a_block_of_its_own_and_is_in_force_after_it() {
+async fn config_update_gets_own_block_and_applies_afterwards() {
     let folder = tempfile::tempdir().unwrap();
     let manager = open(folder.path());
     let mut genesis = Genesis::solo("ch");
@@ -291,7 +291,7 @@ async fn a_config_update_becomes_a_block_of_its_own_and_is_in_force_after_it() {
 }
 
 #[tokio::test]
-async fn of_two_conflicting_updates_the_second_is_dropped_with_the_reason() {
+async fn second_conflicting_update_is_dropped_with_reason() {
     let folder = tempfile::tempdir().unwrap();
     let manager = open(folder.path());
     manager.join(Genesis::solo("ch").block()).await.unwrap();
@@ -313,7 +313,7 @@ async fn of_two_conflicting_updates_the_second_is_dropped_with_the_reason() {
 }
 
 #[tokio::test]
-async fn an_update_that_still_applies_is_made_anew_under_the_next_config() {
+async fn still_valid_update_is_recomputed_under_next_config() {
     let folder = tempfile::tempdir().unwrap();
     let manager = open(folder.path());
     manager.join(Genesis::solo("ch").block()).await.unwrap();
@@ -370,7 +370,7 @@ async fn in_maintenance_only_orderers_may_send_and_only_updates() {
 }
 
 #[tokio::test]
-async fn a_config_behind_a_damaged_block_is_in_force_only_by_its_second_copy() {
+async fn config_after_corrupt_block_requires_backup_copy() {
     let folder = tempfile::tempdir().unwrap();
     let manager = open(folder.path());
     manager.join(Genesis::solo("ch").block()).await.unwrap();
@@ -397,7 +397,7 @@ async fn a_config_behind_a_damaged_block_is_in_force_only_by_its_second_copy() {
 }
 
 #[tokio::test]
-async fn a_config_that_does_not_follow_the_one_in_force_quarantines_its_channel_alone() {
+async fn out_of_sequence_config_quarantines_only_its_channel() {
     let folder = tempfile::tempdir().unwrap();
     let manager = open(folder.path());
     for name in ["ch", "other"] {
@@ -408,7 +408,7 @@ async fn a_config_that_does_not_follow_the_one_in_force_quarantines_its_channel_
     let CheckedEnvelope {
         chain, submission, ..
     } = accepted.ok().unwrap();
-    // The same config once more, as if it had been made under the config that it led to.
+    // Submit the same config again, as if it had been created under the config that it produced.
     let again = Submission {
         config_seq: ConfigSeq(1),
         ..submission.clone()

@@ -1,4 +1,4 @@
-//! Joining with whatever block, and changing between ordering and following.
+//! Joining with genesis or later blocks, and switching between consenter and follower.
 
 use consensus::{Ended, HandleChainError};
 use protos::{ConsenterId, SealedBlock};
@@ -107,7 +107,7 @@ fn shown(info: &ChannelInfo) -> (Relation, Shown, u64) {
 const FOLLOWING: Health = Health::Following { reason: None };
 
 #[tokio::test]
-async fn a_member_that_joins_with_the_genesis_block_orders_at_once() {
+async fn member_joining_with_genesis_orders_immediately() {
     let node = Node::on(MEMBER);
     let info = node.join(0).await;
     assert_eq!(shown(&info), (Relation::Consenter, Shown::Active, 1));
@@ -118,7 +118,7 @@ async fn a_member_that_joins_with_the_genesis_block_orders_at_once() {
 }
 
 #[tokio::test]
-async fn a_stranger_that_joins_with_the_genesis_block_follows_and_keeps_its_join_file() {
+async fn non_member_joining_with_genesis_follows_and_keeps_join_file() {
     let node = Node::on(STRANGER);
     let info = node.join(0).await;
     assert_eq!(shown(&info), (Relation::Follower, Shown::Onboarding, 0));
@@ -131,7 +131,7 @@ async fn a_stranger_that_joins_with_the_genesis_block_follows_and_keeps_its_join
 }
 
 #[tokio::test]
-async fn a_member_that_joins_with_a_later_block_gets_the_blocks_before_it_and_then_orders() {
+async fn member_joining_with_later_block_catches_up_then_orders() {
     let node = Node::on(MEMBER);
     let info = node.join(3).await;
     assert_eq!(shown(&info), (Relation::Consenter, Shown::Onboarding, 0));
@@ -165,7 +165,7 @@ async fn followers_serve_neither_clients_nor_blocks() {
 }
 
 #[tokio::test]
-async fn a_chain_that_is_no_member_any_more_becomes_a_follower_and_back() {
+async fn removed_member_becomes_follower_and_can_return() {
     let node = Node::on(MEMBER);
     node.join(0).await;
     *node.fakes.cluster.host.lock() = STRANGER;
@@ -181,20 +181,20 @@ async fn a_chain_that_is_no_member_any_more_becomes_a_follower_and_back() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_addressed_by_another_id_waits_for_the_config_that_gives_it_one() {
+async fn node_addressed_by_other_id_waits_for_new_config() {
     let node = Node::on(MEMBER);
     node.join(0).await;
-    // By its config this node is 1 of the channel, and so is its chain.
+    // Both the config and the chain give this node id 1.
     node.fakes.chain().end(Ended::NotMember);
     node.until(FOLLOWING).await;
-    // Block 3 still has it as 1.
+    // Block 3 still lists the node with id 1.
     node.takes(1..=4).await;
     assert_eq!(node.health(), FOLLOWING);
     assert_eq!(node.chains(), 1);
 }
 
 #[tokio::test]
-async fn a_node_that_was_left_out_and_is_listed_again_takes_part_under_its_old_id() {
+async fn relisted_node_participates_under_its_old_id() {
     let node = Node::on(MEMBER);
     node.join(0).await;
     node.fakes.chain().end(Ended::NotMember);
@@ -209,7 +209,7 @@ async fn a_node_that_was_left_out_and_is_listed_again_takes_part_under_its_old_i
 }
 
 #[tokio::test]
-async fn a_chain_whose_id_the_config_has_changed_already_begins_anew() {
+async fn chain_restarts_if_config_already_changed_its_id() {
     let node = Node::on(MEMBER);
     node.join(0).await;
     let first = node.fakes.chain();
@@ -220,7 +220,7 @@ async fn a_chain_whose_id_the_config_has_changed_already_begins_anew() {
 }
 
 #[tokio::test]
-async fn a_lost_log_makes_a_follower_that_says_so_and_still_serves_blocks() {
+async fn node_with_lost_log_reports_follower_and_serves_blocks() {
     let node = Node::on(MEMBER);
     node.join(0).await;
     let lost = || "its log is lost; remove and add it".to_owned();
@@ -241,7 +241,7 @@ async fn a_lost_log_makes_a_follower_that_says_so_and_still_serves_blocks() {
 }
 
 #[tokio::test]
-async fn what_breaks_a_role_quarantines_the_channel() {
+async fn role_failure_quarantines_the_channel() {
     let node = Node::on(STRANGER);
     node.join(0).await;
     node.fakes
@@ -253,7 +253,7 @@ async fn what_breaks_a_role_quarantines_the_channel() {
 }
 
 #[tokio::test]
-async fn a_node_that_nobody_could_know_joins_no_raft_channel_and_says_why() {
+async fn node_without_cluster_identity_cannot_join_raft_channel() {
     let folder = tempfile::tempdir().unwrap();
     let fakes = Fakes::on(MEMBER);
     let context = NodeContext {
@@ -262,7 +262,7 @@ async fn a_node_that_nobody_could_know_joins_no_raft_channel_and_says_why() {
     };
     let manager = Arc::new(Manager::open(&LedgerOptions::at(folder.path()), context).unwrap());
     let error = manager.join(block(0)).await.unwrap_err().to_string();
-    let expected = "cannot join: this node cannot take part in a channel of several orderers: ";
+    let expected = "cannot join: this node cannot participate in a channel with several orderers: ";
     assert!(error.starts_with(expected), "{error}");
     assert!(manager.channels().is_empty());
 }
@@ -281,7 +281,7 @@ async fn a_removed_channel_is_joined_again_in_the_same_process() {
 }
 
 #[tokio::test]
-async fn a_removal_that_fails_is_shown_and_goes_on_when_asked_again() {
+async fn failed_removal_is_reported_and_resumes_on_retry() {
     let node = Node::on(MEMBER);
     node.join(0).await;
     *node.fakes.consenter.cannot_remove.lock() = Some("its log is stuck".to_owned());

@@ -7,7 +7,7 @@ fn bft_channel() -> ChannelId {
     ChannelId::parse("bft-four").unwrap()
 }
 
-/// As the third consenter of the reference has it; block `number` after `change`.
+/// Returns the chain as stored by Fabric's third consenter, with `change` applied to block `number`.
 fn changed(number: usize, change: impl FnOnce(&mut Block)) -> Vec<SealedBlock> {
     let mut blocks: Vec<_> = (0..4).map(|number| bft_block(3, number)).collect();
     change(&mut blocks[number]);
@@ -34,7 +34,7 @@ fn import_all(world: &World, blocks: &[SealedBlock]) -> Result<u64, Failure> {
 }
 
 #[test]
-fn a_bft_chain_is_imported_and_sound() {
+fn bft_chain_is_imported_and_verifies() {
     let world = World::empty();
     assert_eq!(import_all(&world, &changed(0, |_| {})).unwrap(), 4);
     let report = world.verify();
@@ -55,7 +55,7 @@ fn a_block_with_fewer_signatures_than_a_quorum_is_forged() {
 }
 
 #[test]
-fn a_sequence_that_leaves_out_a_decision_is_a_fault() {
+fn sequence_that_skips_a_decision_is_a_fault() {
     let blocks = changed(3, |block| {
         let slot = metadata_slot(block, 0);
         let mut signed = Metadata::decode(slot.clone()).unwrap();

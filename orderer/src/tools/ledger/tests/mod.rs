@@ -1,4 +1,4 @@
-//! Ledgers of blocks that live reference orderers made, damaged in every way one can think of.
+//! Tests on ledgers of blocks created by Fabric orderers, with many kinds of corruption.
 
 mod bft;
 
@@ -36,7 +36,7 @@ fn channel() -> ChannelId {
     ChannelId::parse("raft-three").unwrap()
 }
 
-/// The chain of three reference orderers: config blocks among others.
+/// A chain from three Fabric orderers, with config blocks and normal blocks.
 fn chain() -> Vec<SealedBlock> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors/ecdsa/chain/raft-three");
     let read = |number| fs::read(folder.join(format!("o1-{number:03}.block")));
@@ -58,7 +58,7 @@ impl World {
         }
     }
 
-    /// With these blocks as the channel's, in files of [`SEGMENT_BYTES`].
+    /// Creates a folder whose channel has these blocks, in files of [`SEGMENT_BYTES`].
     fn of(blocks: &[SealedBlock]) -> Self {
         Self::of_channel(&channel(), blocks)
     }
@@ -104,7 +104,7 @@ impl World {
         report.problems.into_iter().chain(of_channels).collect()
     }
 
-    /// Their kinds and first blocks.
+    /// Returns the kind and first block of each problem.
     fn kinds(&self) -> Vec<(&'static str, Option<u64>)> {
         let problems = self.problems();
         problems
@@ -140,7 +140,7 @@ impl World {
     }
 }
 
-/// Block `number` changed, and those after it linked anew.
+/// Returns the chain with block `number` changed and the later blocks relinked.
 fn forged(number: usize, change: impl FnOnce(&mut Block)) -> Vec<SealedBlock> {
     let mut blocks: Vec<_> = chain().iter().map(|block| block.decode().unwrap()).collect();
     change(&mut blocks[number]);
@@ -165,7 +165,7 @@ fn copy(blocks: &[SealedBlock]) -> Vec<u8> {
     records.flatten().collect()
 }
 
-/// Imports a copy; the height of the channel.
+/// Imports a copy and returns the channel's height.
 fn import(world: &World, copy: &[u8]) -> Result<u64, Failure> {
     let factory = world.factory();
     let mut records = Records::new(copy, "copy".to_owned());
@@ -186,7 +186,7 @@ fn a_copy_of_a_system_channel_is_refused() {
 }
 
 #[test]
-fn a_chain_of_reference_orderers_is_sound() {
+fn chain_from_fabric_orderers_verifies() {
     let world = World::of(&chain());
     assert!(world.segments().len() > 1, "several files");
     let report = world.verify();
@@ -227,8 +227,8 @@ fn verify_changes_nothing() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
-    /// The checksums of a record cover all of its bytes but themselves, and those are compared; a file is nothing but
-    /// records; and of the newest ones, which could be a write that never ended, the index says that they were durable.
+    /// A record's checksums cover all its other bytes, and a file consists only of records. For the newest records,
+    /// which could be incomplete writes, the index shows that they were durable.
     #[test]
     fn a_flipped_bit_anywhere_is_found(place: prop::sample::Index, bit in 0..8_u32) {
         let world = World::of(&chain());
@@ -250,7 +250,7 @@ proptest! {
 }
 
 #[test]
-fn a_missing_file_names_its_blocks_and_what_can_be_checked_behind_it_is() {
+fn missing_file_is_reported_and_later_blocks_checked() {
     let world = World::of(&chain());
     let files = world.segments();
     fs::remove_file(&files[1]).unwrap();
@@ -261,7 +261,7 @@ fn a_missing_file_names_its_blocks_and_what_can_be_checked_behind_it_is() {
 }
 
 #[test]
-fn a_newest_file_cut_short_is_damage_if_the_index_vouches_and_else_an_unfinished_write() {
+fn truncated_newest_file_is_corrupt_only_if_indexed() {
     let world = World::of(&chain());
     let newest = world.segments().pop().unwrap();
     World::change(&newest, |bytes| bytes.truncate(bytes.len() - 1));
@@ -277,7 +277,7 @@ fn a_newest_file_cut_short_is_damage_if_the_index_vouches_and_else_an_unfinished
 }
 
 #[test]
-fn whole_blocks_that_are_cut_off_are_missed_by_the_index() {
+fn index_detects_truncated_whole_blocks() {
     let world = World::of(&chain());
     let newest = world.segments().pop().unwrap();
     fs::remove_file(newest).unwrap();
@@ -286,8 +286,8 @@ fn whole_blocks_that_are_cut_off_are_missed_by_the_index() {
 }
 
 #[test]
-fn forged_blocks_are_named_by_what_is_wrong_with_them() {
-    // The signature goes with the bytes at the end of its slot.
+fn forged_blocks_are_reported_by_fault_kind() {
+    // The signature is in the last bytes of its slot.
     let world = World::of(&forged(2, |block| {
         let mut bytes = metadata_slot(block, 0).to_vec();
         *bytes.last_mut().unwrap() ^= 1;
@@ -298,7 +298,7 @@ fn forged_blocks_are_named_by_what_is_wrong_with_them() {
         *metadata_slot(block, 1) = Bytes::from_static(b"\x0a\x02\x08\x09");
     }));
     assert_eq!(world.kinds(), [("last-config", Some(2))]);
-    // Other data under the old header: the hash of the data is not it; the signature is over the header.
+    // Different data under the old header: the data hash does not match, but the signature covers only the header.
     let world = World::of(&forged(2, |block| {
         block
             .data
@@ -315,7 +315,7 @@ fn forged_blocks_are_named_by_what_is_wrong_with_them() {
 }
 
 #[test]
-fn an_index_that_points_elsewhere_is_named_and_no_block_is_blamed() {
+fn wrong_index_position_is_reported_as_index_problem() {
     let world = World::of(&chain());
     let index = SledIndex::open(&world.location().join(INDEX)).unwrap();
     let wrong = RecordLocation {
@@ -332,7 +332,7 @@ fn an_index_that_points_elsewhere_is_named_and_no_block_is_blamed() {
 }
 
 #[test]
-fn what_lies_beside_the_blocks_is_told() {
+fn unrelated_files_are_reported() {
     let world = World::of(&chain());
     fs::write(world.chain_folder().join("notes.txt"), b"").unwrap();
     fs::create_dir(world.location().join("chains/.import-other")).unwrap();
@@ -360,7 +360,7 @@ fn what_lies_beside_the_blocks_is_told() {
 }
 
 #[test]
-fn a_copy_comes_back_as_the_chain_it_was() {
+fn importing_a_copy_restores_the_same_chain() {
     let world = World::empty();
     assert_eq!(import(&world, &copy(&chain())).unwrap(), chain().len() as u64);
     let report = world.verify();
@@ -372,7 +372,7 @@ fn a_copy_comes_back_as_the_chain_it_was() {
     assert_eq!(read, chain());
 }
 
-/// A block behind the genesis block of a channel with three members, whose orderer gives ids to two.
+/// A block after the genesis block of a three-member channel, whose metadata lists only two ids.
 fn with_ids_of_two() -> Vec<SealedBlock> {
     let path = testing::vectors().join("chain/raft-three/o1-000.block");
     let genesis = SealedBlock::from_bytes(fs::read(path).unwrap().into()).unwrap();
@@ -394,7 +394,7 @@ fn with_ids_of_two() -> Vec<SealedBlock> {
 }
 
 #[test]
-fn whatever_a_backup_calls_verified_can_be_imported() {
+fn every_verified_backup_can_be_imported() {
     let other_config = forged(2, |block| {
         *metadata_slot(block, 1) = Bytes::from_static(b"\x0a\x02\x08\x09");
     });
@@ -423,7 +423,7 @@ fn whatever_a_backup_calls_verified_can_be_imported() {
 }
 
 #[test]
-fn nothing_is_left_of_a_copy_that_is_damaged_forged_or_begins_late() {
+fn failed_import_leaves_nothing_behind() {
     let blocks = chain();
     let whole = copy(&blocks);
     let middle = copy(&blocks[..2]).len() + 2000;
@@ -462,7 +462,7 @@ fn nothing_is_left_of_a_copy_that_is_damaged_forged_or_begins_late() {
 }
 
 #[test]
-fn a_channel_that_is_there_is_never_changed_by_an_import() {
+fn import_never_changes_an_existing_channel() {
     let world = World::of(&chain()[..2]);
     let failure = import(&world, &copy(&chain())).unwrap_err();
     assert!(failure.to_string().contains("already exists"), "{failure}");
@@ -472,10 +472,10 @@ fn a_channel_that_is_there_is_never_changed_by_an_import() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// What no hash and no signature covers may change: the slots of metadata behind the first two, and which bytes
-    /// encode a number. All else is found.
+    /// Only data that no hash or signature covers may change undetected: metadata slots after the first two, and the
+    /// encoding of numbers.
     #[test]
-    fn a_flipped_bit_in_a_copy_is_found_or_changes_neither_headers_nor_entries_nor_signatures(
+    fn bit_flip_in_copy_is_detected_or_harmless(
         place: prop::sample::Index,
         bit in 0..8_u32,
     ) {
@@ -501,7 +501,7 @@ proptest! {
 }
 
 #[test]
-fn a_new_log_for_the_newest_block_fits_the_chain_and_an_emptied_one_does_not() {
+fn new_log_matches_chain_and_emptied_log_does_not() {
     let world = World::of(&chain());
     let (wal, snap) = (world.root.path().join("wal"), world.root.path().join("snap"));
     let newest = chain().pop().unwrap().decode().unwrap();
