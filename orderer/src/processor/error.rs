@@ -24,7 +24,7 @@ pub enum ProcessError {
     #[error("{reason}")]
     Unavailable { reason: String },
     /// A change of members cannot be checked yet.
-    #[error("the live consenters are not known yet: the leader has not reported them to this node")]
+    #[error("it is not known yet which consenters are alive: the leader has not reported them to this node")]
     MembersUnknown,
     /// A CONFIG envelope, which only orderers may create.
     #[error("message is of type that cannot be processed directly")]

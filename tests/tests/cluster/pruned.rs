@@ -111,7 +111,7 @@ async fn goes_on_with_archives(spec: ClusterSpec) {
     assert!(read(&cluster, "backup") == read(&cluster, "export"));
     assert_has(
         &ended_with(0, &cluster.ledger_tool(0, &["verify"])),
-        "it is pruned",
+        "the channel is pruned",
     );
 }
 
@@ -285,7 +285,7 @@ pub(crate) async fn new_node_catches_up_from_the_unpruned_member() {
         .expect("the config block");
     assert_has(
         &ended_with(2, &cluster.ledger_tool(0, &["verify"])),
-        "has to stay",
+        "pruning must keep",
     );
 }
 
@@ -335,7 +335,7 @@ pub(crate) async fn absent_member_delays_pruning_and_is_reported() {
     });
     assert!(said.await.first_block <= 21 - 8);
     let absent = format!(
-        "{} does not answer, and blocks",
+        "{} does not respond, so blocks",
         cluster.members[2].addresses().cluster
     );
     assert_has(&cluster.channel_info(0, cluster.channel()), &absent);

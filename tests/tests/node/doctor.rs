@@ -180,12 +180,12 @@ async fn local_doctor_reports_membership_and_peers() {
     let shown = until(0, || orderer_doctor(&cluster, 0, &[]));
     for part in [
         format!(
-            "this node in fixture: it is the consenter {}, with the certificates that the config has",
+            "this node in fixture: this node is consenter {}, and its certificates match the config",
             address(&cluster, 0)
         ),
         "3 of 3 consenters are reachable with the correct certificate, 2 are needed".to_owned(),
         format!(
-            "general listener {}: process {} (orderer) listens there",
+            "general listener {}: process {} (orderer) is listening on this port",
             address(&cluster, 0),
             cluster.members[0].node.id()
         ),
@@ -201,7 +201,7 @@ async fn bft_member_is_recognised_by_enrolment_key() {
     let shown = until(0, || orderer_doctor(&cluster, 0, &[]));
     let own = address(&cluster, 0);
     for part in [
-        &format!("it is the consenter {own}, with the enrolment key that the config has"),
+        &format!("this node is consenter {own}, and its enrolment key matches the config"),
         "4 of 4 consenters are reachable with the correct certificate, 3 are needed",
     ] {
         assert!(shown.contains(part), "{part} in\n{shown}");
@@ -209,10 +209,11 @@ async fn bft_member_is_recognised_by_enrolment_key() {
 
     cluster.exchange_identity(0);
     let shown = until(2, || orderer_doctor(&cluster, 0, &[]));
-    let place = format!("PROBLEM  this node in fixture: the config has another enrolment key for {own}");
+    let place =
+        format!("PROBLEM  this node in fixture: the config lists a different enrolment key for {own}");
     let wrong = finding(&shown, &place);
     assert!(
-        wrong.contains("next: give General.LocalMSPDir its old"),
+        wrong.contains("next: restore the old certificate and key in General.LocalMSPDir"),
         "{wrong}"
     );
 }
@@ -232,10 +233,10 @@ async fn unacceptable_block_signer_is_reported() {
     let shown = until(2, doctor);
     let wrong = finding(
         &shown,
-        "PROBLEM  this node in fixture: nobody will take the blocks that it signs, as ",
+        "PROBLEM  this node in fixture: blocks that this node signs as ",
     );
     assert!(
-        wrong.contains(" of OtherMSP: policy /Channel/Orderer/BlockValidation"),
+        wrong.contains(" of OtherMSP will be rejected: policy /Channel/Orderer/BlockValidation"),
         "{wrong}"
     );
     assert!(
@@ -271,22 +272,22 @@ fn stopped_bft_member_reports_wrong_msp_id_and_key() {
         (
             "LOCALMSPDIR",
             msp(cluster.node_msp(0)),
-            format!("it is the consenter {own}, with the enrolment key that the config has"),
+            format!("this node is consenter {own}, and its enrolment key matches the config"),
         ),
         (
             "LOCALMSPID",
             "OtherMSP".to_owned(),
-            format!("it is the consenter {own} of OrdererMSP, but General.LocalMSPID is OtherMSP"),
+            format!("this node is consenter {own} of OrdererMSP, but General.LocalMSPID is OtherMSP"),
         ),
         (
             "LOCALMSPDIR",
             msp(cluster.node_msp(1)),
-            format!("it listens as the consenter {own}, but has the enrolment key of {other}"),
+            format!("this node listens as consenter {own}, but has the enrolment key of {other}"),
         ),
         (
             "LOCALMSPDIR",
             msp(cluster.second_node_msp(0)),
-            format!("the config has another enrolment key for {own}"),
+            format!("the config lists a different enrolment key for {own}"),
         ),
     ] {
         let found = own_place(name, &value);
@@ -303,7 +304,7 @@ async fn bft_member_with_wrong_msp_id_is_not_ready() {
     cluster.join(&all).await;
     let connection = cluster.connection_file(3);
     let shown = status_until(&connection, 3, "identity_refused");
-    assert!(shown.contains("as one of OrdererMSP, not of OtherMSP"), "{shown}");
+    assert!(shown.contains("under OrdererMSP, not OtherMSP"), "{shown}");
 
     cluster.stop(&[3]);
     cluster.members[3].node.set_variable(variable, "OrdererMSP");
@@ -324,7 +325,7 @@ async fn local_doctor_shows_both_certificates_on_tls_mismatch() {
     let shown = until(2, || orderer_doctor(&cluster, 2, &["--block", &file]));
     let wrong = finding(
         &shown,
-        "PROBLEM  this node in fixture: the config has another key for ",
+        "PROBLEM  this node in fixture: the config lists a different key for ",
     );
     for part in [
         "CN=o3second.orderers.example",
@@ -388,9 +389,12 @@ async fn startup_failure_is_reported_with_cause_and_advice() {
         pair.contains("next: install a matching certificate and key"),
         "{pair}"
     );
-    let port = finding(&shown, &format!("PROBLEM  admin listener {admin}: process "));
+    let port = finding(
+        &shown,
+        &format!("PROBLEM  admin listener {admin}: the port is in use by process "),
+    );
     assert!(
-        port.contains(&format!("process {} ", std::process::id())) && port.contains("no orderer"),
+        port.contains(&format!("process {} ", std::process::id())) && port.contains("not an orderer"),
         "{port}"
     );
     drop(taken);
@@ -413,7 +417,7 @@ async fn doctor_checks_bft_enrolment_key_and_quorum() {
     let shown = until(0, || orderer_doctor(&cluster, 3, &[]));
     for part in [
         format!(
-            "this node in fixture: it is the consenter {own}, with the enrolment key that the config has"
+            "this node in fixture: this node is consenter {own}, and its enrolment key matches the config"
         ),
         "4 of 4 consenters are reachable with the correct certificate, 3 are needed".to_owned(),
         "\nnothing wrong was found\n".to_owned(),
@@ -433,10 +437,11 @@ async fn doctor_checks_bft_enrolment_key_and_quorum() {
     cluster.exchange_identity(3);
     let file = file.display().to_string();
     let shown = until(2, || orderer_doctor(&cluster, 3, &["--block", &file]));
-    let place = format!("PROBLEM  this node in fixture: the config has another enrolment key for {own}");
+    let place =
+        format!("PROBLEM  this node in fixture: the config lists a different enrolment key for {own}");
     let wrong = finding(&shown, &place);
     assert!(
-        wrong.contains("next: give General.LocalMSPDir its old certificate"),
+        wrong.contains("next: restore the old certificate and key in General.LocalMSPDir"),
         "{wrong}"
     );
     let quorum = finding(&shown, "channel fixture: 3 of 4 consenters are reachable");

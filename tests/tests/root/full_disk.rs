@@ -19,7 +19,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
-const PAUSED: &str = "intake pauses until there is room: disk full while writing";
+const PAUSED: &str = "intake is paused until disk space is available: disk full while writing";
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;

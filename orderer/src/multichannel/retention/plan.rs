@@ -131,7 +131,7 @@ mod tests {
         assert!(named.unwrap().starts_with("o2:7050 has only 29 blocks"));
         let (count, named) = may_go(&[other(29, false)]);
         assert_eq!(count, 6);
-        assert!(named.unwrap().starts_with("o2:7050 does not answer"));
+        assert!(named.unwrap().starts_with("o2:7050 does not respond"));
         assert_eq!(may_go(&[other(75, false)]).0, 7);
     }
 }

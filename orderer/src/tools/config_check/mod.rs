@@ -29,16 +29,20 @@ use settings::SettingsError;
 use crate::config::{Config, ConfigError, Environment, locate};
 use report::{Report, problem, warning};
 
-const TEACHING: &str = "Reads orderer.yaml and the ORDERER_* variables as the node does at startup. Prints each effective setting \
-     and its\norigin: file and line, variable, default, or the setting that it is derived from. Then checks the \
-     startup\nrequirements: files are readable, keys match their certificates, certificates are valid, folders \
-     are writable, and\naddresses belong to this machine. Signs once with an HSM, and sends requests to the \
-     archive. Prints no secrets and\nchanges nothing, so it can run while the node is running.\n\nExamples:\n  \
-     orderer config check                                       check the file that the node would use\n  \
-     FABRIC_CFG_PATH=/etc/my-node orderer config check\n  ORDERER_GENERAL_LISTENPORT=7055 orderer config \
-     check       try a variable\n  orderer config check --json | jq '.findings[] | select(.level != \
-     \"ok\")'\n\nExit status: 0 the node would start, possibly with warnings; 1 it would not, and all reasons \
-     are listed.";
+const TEACHING: &str = "\
+Reads orderer.yaml and the ORDERER_* variables as the node does at startup. Prints each effective setting and its
+origin: file and line, variable, default, or the setting that it is derived from. Then checks the startup
+requirements: files are readable, keys match their certificates, certificates are valid, folders are writable, and
+addresses belong to this machine. Signs once with an HSM, and sends requests to the archive. Prints no secrets and
+changes nothing, so it can run while the node is running.
+
+Examples:
+  orderer config check                                       check the file that the node would use
+  FABRIC_CFG_PATH=/etc/my-node orderer config check
+  ORDERER_GENERAL_LISTENPORT=7055 orderer config check       try a variable
+  orderer config check --json | jq '.findings[] | select(.level != \"ok\")'
+
+Exit status: 0 the node would start, possibly with warnings; 1 it would not, and all reasons are listed.";
 
 /// Configuration subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -35,18 +35,22 @@ use crate::config::{Config, Environment, locate};
 /// Exit status for problems and warnings.
 const FOUND: u8 = 2;
 
-const TEACHING: &str = "Runs all checks of orderer config check, then checks: which processes use the node's ports; the channel \
-     problems\nthat the running node reports; the current config of each channel; whether this node's \
-     certificates match those in\nthe configs; and whether every other consenter can be reached with this node's \
-     certificate.\nEach finding gives the problem, its location and the next step, most severe first. The \
-     command changes nothing. Run\nit as the same user as the node.\n\nExamples:\n  orderer \
-     doctor                                         use the file that the node would use\n  \
-     FABRIC_CFG_PATH=/etc/my-node orderer doctor\n  orderer doctor --block mychannel.block                 if \
-     the node does not start, use another node's config \
-     from\n                                                         ordain channel fetch mychannel config -o \
-     mychannel.block\n  orderer doctor --json | jq '.findings[] | select(.severity != \"ok\")'\n\nExit status: 0 \
-     no problems; 1 invalid command line; 2 problems or warnings.\nTo diagnose a whole cluster remotely, use \
-     ordain doctor.";
+const TEACHING: &str = "\
+Runs all checks of orderer config check, then checks: which processes use the node's ports; the channel problems
+that the running node reports; the current config of each channel; whether this node's certificates match those in
+the configs; and whether every other consenter can be reached with this node's certificate.
+Each finding gives the problem, its location and the next step, most severe first. The command changes nothing. Run
+it as the same user as the node.
+
+Examples:
+  orderer doctor                                         use the file that the node would use
+  FABRIC_CFG_PATH=/etc/my-node orderer doctor
+  orderer doctor --block mychannel.block                 if the node does not start, use another node's config from
+                                                         ordain channel fetch mychannel config -o mychannel.block
+  orderer doctor --json | jq '.findings[] | select(.severity != \"ok\")'
+
+Exit status: 0 no problems; 1 invalid command line; 2 problems or warnings.
+To diagnose a whole cluster remotely, use ordain doctor.";
 
 /// Arguments of `orderer doctor`.
 #[derive(Debug, clap::Args)]

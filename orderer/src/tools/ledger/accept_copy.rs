@@ -16,13 +16,13 @@ use crate::server::foreign;
 
 pub(super) const TEACHING: &str = "\
 A node votes only on the data folder that it has written itself. On a copy of it (cp, rsync, tar, a restored backup) it
-only follows: an old copy has forgotten votes and blocks, and could undo what was committed. This command makes the copy
-count as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or
+does not vote: an old copy lacks recent votes and blocks, and could undo committed blocks. This command accepts the copy
+as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or
 incomplete.
 
 DANGER: committed envelopes are lost if the copy is old. Use the command only if the node was stopped when the folder was
-copied, and has not run since. If all members are restored, their copies must be from one time at which all were stopped.
-On a Raft channel, in doubt or if the other members run, remove this node from the consenters and add it again instead.
+copied, and has not run since. If all members are restored, their copies must have been taken while all were stopped.
+On a Raft channel, if in doubt or if other members are running, remove this node from the consenters and add it again instead.
 
 A BFT member needs the command only if the others have no quorum without it; otherwise it recovers as they order blocks.
 First let all members run until they have the same height. The member may then contradict a vote that it has forgotten, so it
@@ -32,7 +32,7 @@ Examples:
   orderer ledger accept-copy
   orderer ledger accept-copy --config /etc/ordain/orderer.yaml
 
-Exit status: 0 done, or nothing to do; 1 invalid command line, the node runs, or something cannot be read or written.";
+Exit status: 0 done, or nothing to do; 1 invalid command line, the node is running, or an I/O error occurred.";
 
 /// Arguments of `orderer ledger accept-copy`.
 #[derive(Clone, Debug, clap::Args)]

@@ -263,7 +263,7 @@ mod tests {
             |count| format!("is invalid: {count} out of 13 nodes are alive, configuration will result in");
         assert!(nobody_is_known_alive(&alive(0)));
         assert!(!nobody_is_known_alive(&alive(10)));
-        let untold = "the live consenters are not known yet: the leader has not reported them to this node";
+        let untold = "it is not known yet which consenters are alive: the leader has not told this node";
         assert!(nobody_is_known_alive(untold));
     }
 
