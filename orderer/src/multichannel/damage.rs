@@ -81,8 +81,8 @@ impl DamagedBlocks {
     pub(super) fn next_except(&self, tried: &BTreeSet<BlockNumber>) -> Option<(BlockNumber, String)> {
         let state = self.state.borrow();
         let untried = || state.blocks.iter().filter(|(number, _)| !tried.contains(number));
-        let behind = untried().find(|(number, _)| Some(**number) > state.failed);
-        let (number, reason) = behind.or_else(|| untried().next())?;
+        let following = untried().find(|(number, _)| Some(**number) > state.failed);
+        let (number, reason) = following.or_else(|| untried().next())?;
         Some((*number, reason.clone()))
     }
 

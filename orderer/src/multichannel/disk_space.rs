@@ -64,8 +64,8 @@ impl DiskSpace {
         loop {
             // Neither wait can fail, because `self` holds the sender.
             let _ = waiting.wait_for(|waiting| *waiting > 0).await;
-            let room = waiting.wait_for(|waiting| *waiting == 0);
-            if tokio::time::timeout(time, room).await.is_err() {
+            let freed = waiting.wait_for(|waiting| *waiting == 0);
+            if tokio::time::timeout(time, freed).await.is_err() {
                 return;
             }
         }
@@ -109,12 +109,12 @@ mod tests {
     async fn only_a_persistently_full_disk_is_reported() {
         let space = DiskSpace::default();
         let time = Duration::from_millis(20);
-        let mut told = Box::pin(space.full_for(time));
+        let mut reported = Box::pin(space.full_for(time));
         let short = space.wait();
-        assert!(told.as_mut().now_or_never().is_none());
+        assert!(reported.as_mut().now_or_never().is_none());
         drop(short);
-        assert!(tokio::time::timeout(3 * time, told.as_mut()).await.is_err());
+        assert!(tokio::time::timeout(3 * time, reported.as_mut()).await.is_err());
         let _long = space.wait();
-        told.await;
+        reported.await;
     }
 }

@@ -249,13 +249,13 @@ impl FakeFollower {
 
     /// Notifies the host that a block's config has become active.
     pub(super) fn ask(&self, sealed: &SealedBlock) {
-        let goes_on = {
+        let continues = {
             let spec = self.spec.lock();
             let spec = spec.as_ref().unwrap();
             spec.host
                 .config_in_force(sealed.number(), &spec.appender.bundle().unwrap())
         };
-        if goes_on == FollowDecision::Stop {
+        if continues == FollowDecision::Stop {
             self.end(FollowerEnd::Consenter);
         }
     }

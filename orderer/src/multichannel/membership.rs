@@ -59,10 +59,10 @@ impl NodeContext {
         if let Some(lack) = self.cluster.lack() {
             return Err(lack);
         }
-        Ok(self.place_by_enrolment(members))
+        Ok(self.index_by_enrolment(members))
     }
 
-    fn place_by_enrolment(&self, members: &[Member]) -> Option<usize> {
+    fn index_by_enrolment(&self, members: &[Member]) -> Option<usize> {
         let key = self.identity.certificate().public_key();
         let is_self = |member: &Member| member.identity.as_ref().is_some_and(|one| one.has_key(key));
         members.iter().position(is_self)
@@ -80,7 +80,7 @@ impl NodeContext {
         if Requirements::for_config(config).listed_identities {
             // The node was recognised by its key, and signs with its consenter id.
             let members = Member::listed(config);
-            let entry = members[self.place_by_enrolment(&members)?].identity.as_ref()?;
+            let entry = members[self.index_by_enrolment(&members)?].identity.as_ref()?;
             let listed = &entry.msp_id;
             if let Err(problem) = check_identity(config, listed, &entry.certificate) {
                 return Some(format!(
@@ -110,7 +110,7 @@ impl NodeContext {
     pub(super) fn transport(&self, config: &Bundle) -> Arc<dyn Transport> {
         let channel = config.channel_id();
         let members = self.members(config).ok().flatten().unwrap_or_default();
-        match self.place_by_enrolment(&members) {
+        match self.index_by_enrolment(&members) {
             Some(place) => {
                 let (own, identity) = (members[place].id, Arc::clone(&self.identity));
                 self.cluster.node_transport(channel, own, identity)
@@ -151,7 +151,7 @@ impl NodeContext {
             return Ok(checked);
         };
         let reason = match self.role(config) {
-            Ok(ConfiguredRole::Consenter(place)) if self.has_other_tls_place(config, place) => {
+            Ok(ConfiguredRole::Consenter(place)) if self.has_other_tls_index(config, place) => {
                 "the enrolment certificate of this node is in the entry of another consenter".to_owned()
             }
             Ok(role) if role.orders() => {
@@ -168,7 +168,7 @@ impl NodeContext {
     }
 
     /// Whether the entry with this node's TLS key is not the one at `place`.
-    fn has_other_tls_place(&self, config: &Bundle, place: usize) -> bool {
+    fn has_other_tls_index(&self, config: &Bundle, place: usize) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
         matches!(self.cluster.own_place(&members), Ok(Some(by_tls)) if by_tls != place)
     }

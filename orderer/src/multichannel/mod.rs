@@ -3,7 +3,7 @@
 //! ```text
 //! Manager ── owns, by name ──> ChainSupport ── role ──> Chain (solo or raft): orders, cuts batches; or a follower
 //!                                   │                     │ blocks
-//!                                   └── ledger ──> ChannelLedger: config in force ─> BlockWriter: seals, appends, syncs
+//!                                   └── ledger ──> ChannelLedger: current config ──> BlockWriter: seals, appends, syncs
 //! ```
 //!
 //! | module | holds |

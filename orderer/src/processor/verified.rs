@@ -50,18 +50,18 @@ impl VerifiedEntries {
         verify: impl FnOnce(&[T]) -> Vec<bool>,
     ) -> Vec<bool> {
         let (mut verdicts, mut unknown, mut signatures) = (Vec::new(), Vec::new(), Vec::new());
-        for (place, (entry, signature)) in entries.into_iter().enumerate() {
+        for (index, (entry, signature)) in entries.into_iter().enumerate() {
             let tag = self.tag(entry);
             let is_known = self.contains(tag);
             verdicts.push(is_known);
             if !is_known {
-                unknown.push((place, tag));
+                unknown.push((index, tag));
                 signatures.push(signature);
             }
         }
-        for ((place, tag), is_good) in unknown.into_iter().zip(verify(&signatures)) {
+        for ((index, tag), is_good) in unknown.into_iter().zip(verify(&signatures)) {
             if is_good {
-                verdicts[place] = true;
+                verdicts[index] = true;
                 self.insert(tag);
             }
         }

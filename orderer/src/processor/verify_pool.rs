@@ -150,10 +150,10 @@ mod tests {
 
     impl Held {
         fn start(threads: usize) -> Self {
-            let ((says, taken), (go_on, gate)) = (unbounded(), bounded(0));
+            let ((taken_tx, taken), (go_on, gate)) = (unbounded(), bounded(0));
             let run = move |pieces: Vec<Piece>| {
                 // Both fail at the end of the test.
-                let _ = says.send(pieces.iter().map(|piece| piece.0).collect());
+                let _ = taken_tx.send(pieces.iter().map(|piece| piece.0).collect());
                 let _: Result<(), _> = gate.recv();
             };
             Self {
@@ -211,11 +211,11 @@ mod tests {
 
     #[test]
     fn thread_survives_panic_and_drains_queue_after_drop() {
-        let (says, done) = unbounded();
+        let (taken_tx, done) = unbounded();
         let run = move |pieces: Vec<Piece>| {
             for Piece(envelopes) in pieces {
                 assert!(envelopes > 0, "as asked");
-                says.send(envelopes).unwrap();
+                taken_tx.send(envelopes).unwrap();
             }
         };
         let pool = VerifyPool::start(1, run).unwrap();

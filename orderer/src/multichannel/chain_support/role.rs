@@ -32,7 +32,7 @@ const SHORT_ROLES_MAX: u32 = 3;
 const SHORT_ROLES_PAUSE: Duration = Duration::from_secs(5);
 
 /// How long the last blocks of a role may take to be durable.
-const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This node's role in a channel.
 pub enum ChannelRole {
@@ -212,10 +212,10 @@ impl RoleSupervisor {
     /// The id that the newest block gives this node.
     fn configured_id(&self) -> Option<ConsenterId> {
         let (node, rules, reader) = (&self.support.node, self.ledger.rules(), self.ledger.reader());
-        let ConfiguredRole::Consenter(place) = node.role(rules.bundle()).ok()? else {
+        let ConfiguredRole::Consenter(index) = node.role(rules.bundle()).ok()? else {
             return None;
         };
-        node.consenter_id(rules.bundle(), place, reader, reader.height().tip()?)
+        node.consenter_id(rules.bundle(), index, reader, reader.height().tip()?)
     }
 
     fn stopped(&self) -> Option<NextRole> {
@@ -245,7 +245,7 @@ impl RoleSupervisor {
         let (mut heights, taken) = (self.ledger.view().heights(), self.ledger.height());
         let durable = heights.wait_for(|height| *height >= taken);
         // If the disk stays full for longer, the next role detects that itself.
-        let _ = tokio::time::timeout(SETTLE_TIME_MAX, durable).await;
+        let _ = tokio::time::timeout(SETTLE_TIMEOUT, durable).await;
     }
 
     /// Prepares the next role. Performs blocking I/O.

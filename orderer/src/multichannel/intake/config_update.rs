@@ -23,7 +23,7 @@ use crate::processor::{self, ProcessError};
 
 /// How long an update waits for the chain to learn which members are alive. The leader reports this after an election
 /// timeout.
-const MEMBERS_TIME_MAX: Duration = Duration::from_secs(6);
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
 const MEMBERS_PAUSE: Duration = Duration::from_millis(100);
 
 /// A decoded update, and the channel it names.
@@ -87,7 +87,7 @@ impl Manager {
         channel: &Arc<ChainSupport>,
         opened: Opened,
     ) -> Result<(Arc<dyn Chain>, Submission), UpdateError> {
-        let until = Instant::now() + MEMBERS_TIME_MAX;
+        let until = Instant::now() + MEMBERS_TIMEOUT;
         loop {
             let (manager, checked, opened) = (Arc::clone(self), Arc::clone(channel), opened.clone());
             // Policy and signature checks would block the connection threads.

@@ -14,7 +14,7 @@ use crate::metrics::{Counter, MessageType};
 use crate::telemetry::EnvelopeTrace;
 
 /// How long a client waits for free disk space or for the HSM before it is rejected.
-const FULL_DISK_TIME_MAX: Duration = Duration::from_secs(2);
+const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Envelopes of one channel that its chain has accepted.
 pub struct Enqueued {
@@ -155,7 +155,7 @@ impl Intake {
         tokio::select! {
             biased;
             accepted = accepted => accepted.map_err(NotEnqueued::Chain),
-            () = space.full_for(FULL_DISK_TIME_MAX) => Err(NotEnqueued::DiskFull),
+            () = space.full_for(FULL_DISK_TIMEOUT) => Err(NotEnqueued::DiskFull),
             fault = hsm_fault(&self.node.identity) => Err(NotEnqueued::Hsm(fault)),
         }
     }
@@ -203,7 +203,7 @@ impl Intake {
 /// Completes when an HSM failure is detected. Used for already admitted envelopes that are waiting on a full chain.
 async fn hsm_fault(identity: &SigningIdentity) -> SignError {
     while identity.has_external_key() {
-        tokio::time::sleep(FULL_DISK_TIME_MAX).await;
+        tokio::time::sleep(FULL_DISK_TIMEOUT).await;
         if let Some(fault) = identity.fault() {
             return fault;
         }

@@ -50,7 +50,7 @@ impl Manager {
         let recent = self.node.cluster.fetch_recent(block, at).await;
         let recent = recent.map_err(JoinError::refused)?;
         // If no block would be omitted, keep the ledger in a format that older versions can open.
-        let has_gaps = std::iter::zip(0.., &recent.blocks).any(|(place, block)| block.number().0 != place);
+        let has_gaps = std::iter::zip(0.., &recent.blocks).any(|(index, block)| block.number().0 != index);
         self.join_checked(join, has_gaps.then_some(recent)).await
     }
 

@@ -76,10 +76,10 @@ impl Manager {
         channel: &ChannelId,
         error: ledger::OpenError,
     ) -> Result<BlockStore, ledger::OpenError> {
-        let is_mended = error.damage().is_some()
+        let is_recoverable = error.damage().is_some()
             && self.config_of_others(channel).is_some()
             && self.ledgers.forget_index(channel).is_ok();
-        if !is_mended {
+        if !is_recoverable {
             return Err(error);
         }
         tracing::error!(target: LOGGER, "{error}; fetching the missing blocks from other orderers");

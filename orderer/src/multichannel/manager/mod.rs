@@ -43,7 +43,7 @@ pub(crate) use start::retry_while_locked;
 pub type Channels = HashMap<ChannelId, Arc<ChainSupport>>;
 
 /// How long the ledger of a removed channel may stay in use.
-const RELEASE_TIME_MAX: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const RELEASE_PAUSE: Duration = Duration::from_millis(10);
 
 /// All channels of this node.
@@ -103,7 +103,7 @@ impl Manager {
                     self.ledgers.forget_index(channel)?;
                     return forget(channel);
                 }
-                Err(LedgerRemoveError::StillOpen { .. }) if began.elapsed() < RELEASE_TIME_MAX => {
+                Err(LedgerRemoveError::StillOpen { .. }) if began.elapsed() < RELEASE_TIMEOUT => {
                     std::thread::sleep(RELEASE_PAUSE);
                 }
                 Err(error) => return Err(error.into()),

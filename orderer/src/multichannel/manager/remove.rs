@@ -14,7 +14,7 @@ use ledger::{BlockReader, ReadError};
 use protos::block::Hash;
 use protos::{BlockNumber, ChannelId};
 
-use super::{Manager, RELEASE_TIME_MAX};
+use super::{Manager, RELEASE_TIMEOUT};
 use crate::cause::cause;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::ChainSupport;
@@ -65,7 +65,7 @@ impl Manager {
             &self.node,
             &Health::Removing,
         ));
-        if tokio::time::timeout(RELEASE_TIME_MAX, channel.halt())
+        if tokio::time::timeout(RELEASE_TIMEOUT, channel.halt())
             .await
             .is_err()
         {

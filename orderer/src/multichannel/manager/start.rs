@@ -21,7 +21,7 @@ use crate::multichannel::join_files::{JoinFile, JoinFiles};
 use crate::multichannel::node_context::NodeContext;
 
 /// How long to retry opening a locked data folder.
-const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_PAUSE: Duration = Duration::from_millis(50);
 /// Threads that open channels at the start.
 const OPENERS_MAX: usize = 8;
@@ -217,7 +217,7 @@ pub(crate) fn retry_while_locked<T, E>(
     let began = Instant::now();
     loop {
         match open() {
-            Err(error) if is_locked(&error) && began.elapsed() < LOCK_TIME_MAX => {
+            Err(error) if is_locked(&error) && began.elapsed() < LOCK_TIMEOUT => {
                 std::thread::sleep(LOCK_PAUSE);
             }
             opened => return opened,

@@ -119,8 +119,8 @@ impl ScanCursor {
                 self.next = BlockNumber::GENESIS;
             }
             if self.next < first {
-                let behind = kept.partition_point(|number| *number < self.next);
-                self.next = kept.get(behind).copied().unwrap_or(first);
+                let following = kept.partition_point(|number| *number < self.next);
+                self.next = kept.get(following).copied().unwrap_or(first);
             }
             bytes += reader.check(self.next).map_or(0, |len| len as u64);
             self.left -= 1;

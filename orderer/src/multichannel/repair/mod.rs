@@ -41,7 +41,7 @@ pub(super) use filler::GapFetch;
 const RETRY_PAUSE_FIRST: Duration = Duration::from_mins(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_hours(1);
 /// How long repairs of one channel may fail before the other channels have their turn.
-const FAILURES_TIME_MAX: Duration = Duration::from_secs(10);
+const FAILURE_TIME_BUDGET: Duration = Duration::from_secs(10);
 /// How often the thread checks whether the node has shut down.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -126,7 +126,7 @@ impl ChannelRepair {
     /// Returns false if any block remains unrepaired.
     fn run(&self) -> bool {
         let channel = self.view.reader().channel();
-        repair_each(channel, self.view.damage(), FAILURES_TIME_MAX, |number| {
+        repair_each(channel, self.view.damage(), FAILURE_TIME_BUDGET, |number| {
             self.repair(number)
         })
     }
@@ -186,8 +186,8 @@ impl ChannelRepair {
                 repair.fill(&block)?;
                 continue;
             }
-            let mut behind = (first.0..gap.end.0).map(BlockNumber);
-            let end = behind
+            let mut following = (first.0..gap.end.0).map(BlockNumber);
+            let end = following
                 .find(|number| reader.copy(*number).is_some())
                 .unwrap_or(gap.end);
             self.fetch(Gap { first, end }, |block| Ok(repair.fill(block)?))?;
@@ -204,11 +204,11 @@ impl ChannelRepair {
         let reader = self.view.reader();
         let through = BlockNumber(gap.end.0.saturating_sub(1));
         // If the next block is also unreadable, it is fetched later and must link to this one.
-        let behind = reader.get(gap.end).ok().flatten();
-        let anchor = behind.and_then(|behind| {
+        let following = reader.get(gap.end).ok().flatten();
+        let anchor = following.and_then(|following| {
             Some(Anchor {
                 number: through,
-                hash: behind.previous_hash()[..].try_into().ok()?,
+                hash: following.previous_hash()[..].try_into().ok()?,
             })
         });
         let after = match gap.first.0.checked_sub(1) {

@@ -45,11 +45,11 @@ pub use upkeep::Acceptance;
 /// Maximum concurrent archive reads. The limit is separate so that a slow archive does not delay disk reads.
 const READS_MAX: usize = 4;
 /// How long a reader waits for a permit and its blocks. After that, the client is better served by another node.
-const READ_TIME_MAX: Duration = Duration::from_mins(1);
+const READ_TIMEOUT: Duration = Duration::from_mins(1);
 /// Minimum interval between warnings, because clients can trigger read failures at will.
 const WARNING_PAUSE: Duration = Duration::from_mins(1);
 /// Work that takes longer is reported: calls to a folder on a network file system have no timeout.
-const WORK_TIME_MAX: Duration = Duration::from_mins(15);
+const HANG_THRESHOLD: Duration = Duration::from_mins(15);
 
 /// Retention state shared by all channels of a node.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Retention {
 
     fn hang(&self) -> Option<String> {
         let time = self.busy_since.lock().map(|since| since.elapsed())?;
-        (time > WORK_TIME_MAX).then(|| {
+        (time > HANG_THRESHOLD).then(|| {
             format!(
                 "archiving and pruning have hung for {} minutes",
                 time.as_secs() / 60
@@ -237,7 +237,7 @@ impl ChannelRetention {
             let read = tokio::task::spawn_blocking(move || (this.read(first, count_max), permit));
             read.await.ok().map(|(blocks, _)| blocks)
         };
-        let read = tokio::time::timeout(READ_TIME_MAX, reading).await;
+        let read = tokio::time::timeout(READ_TIMEOUT, reading).await;
         let blocks = read.ok().flatten().unwrap_or_default();
         if blocks.is_empty() {
             self.missing.fetch_add(1, Ordering::Relaxed);

@@ -30,15 +30,15 @@ pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
     let Some((newest, closed)) = files.split_last() else {
         return 0;
     };
-    let mut bytes_behind = newest.bytes;
+    let mut newer_bytes = newest.bytes;
     // Search from the newest file, because a repair makes a file appear newer than its successors.
     let last = closed.iter().rposition(|file| {
         let is_outside = match window {
             Window::Time(time) => file.age >= time,
-            Window::Bytes(bytes) => bytes_behind >= bytes,
+            Window::Bytes(bytes) => newer_bytes >= bytes,
             Window::Blocks(blocks) => newest.segment.end.0 - file.segment.end.0 >= blocks,
         };
-        bytes_behind += file.bytes;
+        newer_bytes += file.bytes;
         is_outside
     });
     last.map_or(0, |last| last + 1)

@@ -49,35 +49,35 @@ impl Work for Hung {
 #[test]
 fn hung_channel_occupies_only_one_thread() {
     let pool = WriterPool::default();
-    let (let_go, hung) = mpsc::channel();
+    let (release, hung) = mpsc::channel();
     pool.schedule(Arc::new(Hung(Mutex::new(hung)))).unwrap();
-    let (said, heard) = mpsc::channel();
+    let (said, ran_rx) = mpsc::channel();
     for _ in 0..100 {
         pool.schedule(scripted("other", &said, &[NextRun::Again, NextRun::Idle]))
             .unwrap();
     }
     for _ in 0..200 {
-        heard.recv_timeout(WAIT_MAX).unwrap();
+        ran_rx.recv_timeout(WAIT_MAX).unwrap();
     }
     assert!(pool.threads() <= THREADS_MAX);
-    let_go.send(()).unwrap();
+    release.send(()).unwrap();
 }
 
 #[test]
 fn paused_channel_resumes_without_blocking_a_thread() {
     let pool = WriterPool::default();
-    let (said, heard) = mpsc::channel();
+    let (said, ran_rx) = mpsc::channel();
     let pause = NextRun::After(Duration::from_millis(30));
     for _ in 0..2 * THREADS_MAX {
         pool.schedule(scripted("waits", &said, &[pause])).unwrap();
     }
     let first: Vec<_> = (0..2 * THREADS_MAX)
-        .map(|_| heard.recv_timeout(WAIT_MAX).unwrap())
+        .map(|_| ran_rx.recv_timeout(WAIT_MAX).unwrap())
         .collect();
     assert_eq!(first, vec!["waits"; 2 * THREADS_MAX]);
     pool.schedule(scripted("goes on", &said, &[])).unwrap();
     let then: Vec<_> = (0..=2 * THREADS_MAX)
-        .map(|_| heard.recv_timeout(WAIT_MAX).unwrap())
+        .map(|_| ran_rx.recv_timeout(WAIT_MAX).unwrap())
         .collect();
     assert!(then.contains(&"goes on"), "{then:?}");
     assert_eq!(
@@ -89,10 +89,10 @@ fn paused_channel_resumes_without_blocking_a_thread() {
 #[test]
 fn threads_start_on_demand_and_exit_with_pool() {
     let pool = WriterPool::default();
-    let (said, heard) = mpsc::channel();
+    let (said, ran_rx) = mpsc::channel();
     for _ in 0..50 {
         pool.schedule(scripted("one", &said, &[])).unwrap();
-        heard.recv_timeout(WAIT_MAX).unwrap();
+        ran_rx.recv_timeout(WAIT_MAX).unwrap();
         std::thread::sleep(Duration::from_millis(1)); // until it waits again
     }
     assert!(pool.threads() < THREADS_MAX, "{} threads", pool.threads());

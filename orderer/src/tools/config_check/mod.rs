@@ -29,7 +29,7 @@ use settings::SettingsError;
 use crate::config::{Config, ConfigError, Environment, locate};
 use report::{Report, problem, warning};
 
-const TEACHING: &str = "\
+const AFTER_HELP: &str = "\
 Reads orderer.yaml and the ORDERER_* variables as the node does at startup. Prints each effective setting and its
 origin: file and line, variable, default, or the setting that it is derived from. Then checks the startup
 requirements: files are readable, keys match their certificates, certificates are valid, folders are writable, and
@@ -48,7 +48,7 @@ Exit status: 0 the node would start, possibly with warnings; 1 it would not, and
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Check orderer.yaml and the environment, and print the effective settings
-    #[command(after_help = TEACHING)]
+    #[command(after_help = AFTER_HELP)]
     Check(Arguments),
 }
 

@@ -30,7 +30,7 @@ use crate::server::local_msp;
 use crate::tls::{TlsError, files};
 
 /// Timeout for each request to the running node.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Code of the warning about a key in the files that the node does not use yet.
 const NEW_KEY: &str = "new_key";
 
@@ -55,7 +55,7 @@ pub(super) enum AccessError {
     Tls(#[from] sdk::tls::TlsError),
     #[error(transparent)]
     Admin(#[from] AdminError),
-    #[error("no response within {ANSWER_TIME_MAX:?}")]
+    #[error("no response within {RESPONSE_TIMEOUT:?}")]
     Timeout(#[from] tokio::time::error::Elapsed),
 }
 
@@ -141,7 +141,7 @@ fn read_config(file: &Path) -> Result<Bundle, AccessError> {
 async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<Finding>) {
     let listing = async {
         let admin = admin(config)?;
-        let list = timeout(ANSWER_TIME_MAX, admin.list()).await??;
+        let list = timeout(RESPONSE_TIMEOUT, admin.list()).await??;
         Ok::<_, AccessError>((admin, list))
     };
     let (admin, list) = match listing.await {
@@ -193,7 +193,7 @@ fn without_config(name: &str, reason: &AccessError) -> Finding {
 async fn config_of(admin: &AdminClient, name: &str) -> Result<Bundle, AccessError> {
     let channel = ChannelId::parse(name)?;
     let fetching = admin.block(&channel, BlockChoice::Config);
-    let block = timeout(ANSWER_TIME_MAX, fetching).await??;
+    let block = timeout(RESPONSE_TIMEOUT, fetching).await??;
     Ok(Bundle::from_block(&block.decode()?)?)
 }
 

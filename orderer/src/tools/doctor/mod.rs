@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! config check ──> settings, files, keys, folders, dates ──┐
-//! ports ─────────> who has them ──────────────────────────┼──> client::diagnostics::Diagnosis
-//! running ───────> what the node says of its channels ─────┤
-//! channels ──────> configs in force, from the running node │
+//! ports ─────────> their owners ──────────────────────────┼──> client::diagnostics::Diagnosis
+//! running ───────> channel status from the node ───────────┤
+//! channels ──────> current configs, from the running node  │
 //!     ├─> own certificate against them ───────────────────┤
 //!     └─> diagnostics::channel: the other consenters ─────┘
 //! ```
@@ -35,7 +35,7 @@ use crate::config::{Config, Environment, locate};
 /// Exit status for problems and warnings.
 const FOUND: u8 = 2;
 
-const TEACHING: &str = "\
+const AFTER_HELP: &str = "\
 Runs all checks of orderer config check, then checks: which processes use the node's ports; the channel problems
 that the running node reports; the current config of each channel; whether this node's certificates match those in
 the configs; and whether every other consenter can be reached with this node's certificate.
@@ -54,7 +54,7 @@ To diagnose a whole cluster remotely, use ordain doctor.";
 
 /// Arguments of `orderer doctor`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = TEACHING)]
+#[command(after_help = AFTER_HELP)]
 pub struct Arguments {
     /// Use this channel config block instead of querying the running node; may be repeated
     #[arg(long, value_name = "FILE")]

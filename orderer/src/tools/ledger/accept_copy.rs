@@ -14,7 +14,7 @@ use super::members::OwnKey;
 use crate::multichannel::consenters::StoppedLogs;
 use crate::server::foreign;
 
-pub(super) const TEACHING: &str = "\
+pub(super) const AFTER_HELP: &str = "\
 A node votes only on the data folder that it has written itself. On a copy of it (cp, rsync, tar, a restored backup) it
 does not vote: an old copy lacks recent votes and blocks, and could undo committed blocks. This command accepts the copy
 as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or

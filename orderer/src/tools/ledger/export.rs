@@ -17,7 +17,7 @@ use super::durable_reader::DurableReader;
 use super::folder::{FolderArguments, speed};
 use super::{damaged, progress, say};
 
-pub(super) const TEACHING: &str = "\
+pub(super) const AFTER_HELP: &str = "\
 The file has the format of Fabric's block files, so Fabric's tools can read it, and `orderer ledger import` loads it
 into another data folder. Only its owner can read it. It is written completely or not at all. If a node runs on the
 folder, its durable blocks are copied. Checksums and links are verified while copying; import verifies everything.

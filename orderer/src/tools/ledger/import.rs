@@ -17,7 +17,7 @@ use super::reference::{self, ReferenceArguments};
 use super::staging::{ImportReport, refused, take, tell};
 use super::{damaged, progress};
 
-pub(super) const TEACHING: &str = "\
+pub(super) const AFTER_HELP: &str = "\
 Imports copies that `orderer ledger export` or `ordain backup` created, or block files of a Fabric orderer. Several
 files must continue each other, and the first block must be block 0. They may overlap, as the objects of an archive do. All links, data hashes and signatures are
 verified under the channel's own configs. The channel is imported completely or not at all; a channel that has blocks

@@ -196,7 +196,7 @@ pub(super) struct Logs<'a> {
     own: OwnKey,
     kept: StoppedLogs,
     /// Whether the operator must specify how a member starts.
-    must_be_told: bool,
+    requires_confirmation: bool,
 }
 
 impl<'a> Logs<'a> {
@@ -204,14 +204,14 @@ impl<'a> Logs<'a> {
     pub(super) fn open(
         arguments: &'a MemberArguments,
         config: &Config,
-        must_be_told: bool,
+        requires_confirmation: bool,
     ) -> Result<Self, Failure> {
         foreign::refuse(config).map_err(Failure::new)?;
         Ok(Self {
             arguments,
             own: OwnKey::read(&config.general)?,
             kept: StoppedLogs::open(config).map_err(Failure::new)?,
-            must_be_told,
+            requires_confirmation,
         })
     }
 
@@ -232,7 +232,7 @@ impl<'a> Logs<'a> {
             return Ok(None);
         };
         // A channel with only its genesis block starts its log automatically.
-        if taken.newest.number() == BlockNumber::GENESIS || !self.is_told(taken)? {
+        if taken.newest.number() == BlockNumber::GENESIS || !self.is_confirmed(taken)? {
             return Ok(None);
         }
         let newest = taken.newest.decode().map_err(damaged)?;
@@ -247,7 +247,7 @@ impl<'a> Logs<'a> {
     }
 
     /// Whether the operator has confirmed that all members are stopped at this block.
-    fn is_told(&self, taken: &StagedChain<'_>) -> Result<bool, Failure> {
+    fn is_confirmed(&self, taken: &StagedChain<'_>) -> Result<bool, Failure> {
         let channel = &taken.channel;
         let here = StoppedAt::of(channel, &taken.newest);
         let mut said = self.arguments.all_stopped_at.iter();
@@ -262,7 +262,7 @@ impl<'a> Logs<'a> {
                      this member and try again",
                 ))
             }
-            None if self.must_be_told && !self.arguments.others_run => {
+            None if self.requires_confirmation && !self.arguments.others_run => {
                 let what = format!(
                     "this node is a consenter of channel {channel}, and it is not known whether the other \
                      members are running; the channel was not imported"

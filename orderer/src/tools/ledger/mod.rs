@@ -4,7 +4,7 @@
 //! folder ──> Inspection (ledger) ──> Sequence: links, configs ──> pipeline: data hashes, signatures ──> verify: problems
 //!    └─────> index, raft log, markers ────────────────────────────────────────────────────────────────────┘
 //! folder ──> Inspection ──> export: a row of records ──> import ──> Sequence, pipeline ──> a new channel of a folder
-//! block files of the reference orderer ──> import --fabric ────────┘        └── all members stopped: a new raft log
+//! block files of a Fabric orderer ───────> import --fabric ────────┘        └── all members stopped: a new raft log
 //! ```
 //!
 //! | module | holds |
@@ -54,7 +54,7 @@ use indicatif::ProgressBar;
 const DAMAGED: u8 = 2;
 const BAR: &str = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 
-const TEACHING: &str = "\
+const AFTER_HELP: &str = "\
 Examples:
   orderer ledger verify                                 all channels of the folder that orderer.yaml names
   orderer ledger verify --location /var/ordain mychannel --json
@@ -69,7 +69,7 @@ found.";
 ///
 /// verify and export only read, and can run beside the node. Stop the node before import and accept-copy.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = TEACHING)]
+#[command(after_help = AFTER_HELP)]
 pub struct Arguments {
     #[command(subcommand)]
     action: Action,
@@ -78,16 +78,16 @@ pub struct Arguments {
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
     /// Check a data folder: every block, every signature, the index, the raft log
-    #[command(after_help = verify::TEACHING)]
+    #[command(after_help = verify::AFTER_HELP)]
     Verify(verify::Arguments),
     /// Copy the blocks of a channel into one file
-    #[command(after_help = export::TEACHING)]
+    #[command(after_help = export::AFTER_HELP)]
     Export(export::Arguments),
     /// Import a channel from a copy, or from the data folder of a Fabric orderer
-    #[command(after_help = import::TEACHING)]
+    #[command(after_help = import::AFTER_HELP)]
     Import(import::Arguments),
     /// Let a node vote again after its data folder was moved or restored, or its BFT log was lost
-    #[command(after_help = accept_copy::TEACHING)]
+    #[command(after_help = accept_copy::AFTER_HELP)]
     AcceptCopy(accept_copy::Arguments),
 }
 

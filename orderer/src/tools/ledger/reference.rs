@@ -64,7 +64,7 @@ pub(super) fn run(
         let own = OwnKey::read(&config.general)?;
         let mut channels = source.channels.iter();
         channels.try_for_each(|channel| source.describe(channel, &own))?;
-        source.tell_of_left_out(json);
+        source.print_skipped(json);
         return Ok(());
     }
     let factory = target.open()?;
@@ -72,7 +72,7 @@ pub(super) fn run(
     for channel in &source.channels {
         tell(&source.move_channel(channel, &factory, &logs)?, json)?;
     }
-    source.tell_of_left_out(json);
+    source.print_skipped(json);
     Ok(())
 }
 
@@ -148,7 +148,7 @@ impl Source {
     }
 
     /// Prints the skipped channels with next steps; to standard error in JSON mode.
-    fn tell_of_left_out(&self, json: bool) {
+    fn print_skipped(&self, json: bool) {
         for channel in &self.system {
             let text = format!(
                 "channel {channel} is left out: it is the system channel, which orderers no longer have since Fabric 3"

@@ -113,7 +113,7 @@ pub(super) struct Sequence {
     /// The newest consenter metadata.
     carried: ConsenterMetadata,
     /// Set if blocks are missing since `carried` was read, so the next metadata need not follow it.
-    is_behind_gap: bool,
+    is_after_gap: bool,
     /// Blocks whose signatures could not be checked, since the config before them is missing.
     unchecked: Option<(BlockNumber, BlockNumber)>,
     configs: u64,
@@ -160,7 +160,7 @@ impl Sequence {
     /// Records a gap: the next block has no predecessor to link to, and a config may be missing.
     pub(super) fn skip(&mut self) {
         self.newest = None;
-        self.is_behind_gap = true;
+        self.is_after_gap = true;
         self.chain.skip();
     }
 
@@ -196,7 +196,7 @@ impl Sequence {
         else {
             return Vec::new();
         };
-        let follows = !std::mem::take(&mut self.is_behind_gap);
+        let follows = !std::mem::take(&mut self.is_after_gap);
         let membership = self.consenters.membership(bundle).ok().filter(|_| follows);
         let texts = membership.map(|rules| rules.check_block(number, &carried, &self.carried, bundle));
         self.carried = carried;

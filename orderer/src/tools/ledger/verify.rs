@@ -21,7 +21,7 @@ use super::sequence::{Job, Sequence};
 use super::witnesses::{self, Witnesses};
 use super::{DAMAGED, progress, say};
 
-pub(super) const TEACHING: &str = "\
+pub(super) const AFTER_HELP: &str = "\
 Checks for each channel: checksums and numbers of all blocks, the links between them, data hashes, signatures, and
 each config under the one before it; that blocks name the right config block and raft members; the index and the raft
 log against the blocks; pending joins and removals. The raft log needs orderer.yaml (Consensus.WALDir).
@@ -253,7 +253,7 @@ impl<'a> Check<'a> {
         )?;
         let mut this = this.into_inner();
         this.bar.finish_and_clear();
-        this.judge_newest_file();
+        this.classify_newest_file();
         this.compare_with_index();
         this.compare_with_raft_log();
         this.note_rest(chain)?;
@@ -363,7 +363,7 @@ impl<'a> Check<'a> {
     }
 
     /// Decides whether unreadable bytes in the newest file are damage, or an unfinished write.
-    fn judge_newest_file(&mut self) {
+    fn classify_newest_file(&mut self) {
         let parts = std::mem::take(&mut self.in_newest_file);
         let vouched = self.reading.vouched().max(self.witnesses.indexed(self.channel));
         if let Some(first) = parts.first().filter(|first| first.damage.block.0 >= vouched.0) {
@@ -411,7 +411,7 @@ impl<'a> Check<'a> {
             return;
         }
         let metadata = self.sequence.carried();
-        match self.witnesses.judge_log(self.channel, newest, bundle, metadata) {
+        match self.witnesses.check_log(self.channel, newest, bundle, metadata) {
             LogCheck::Good => {}
             LogCheck::Note(note) => self.report.notes.push(note),
             LogCheck::Loss(what) => {

@@ -106,7 +106,7 @@ impl Witnesses {
     }
 
     /// Compares the raft log with a chain without gaps.
-    pub(super) fn judge_log(
+    pub(super) fn check_log(
         &self,
         channel: &ChannelId,
         newest: &SealedBlock,
@@ -188,7 +188,7 @@ pub(super) fn markers(folder: &Folder, report: &mut Report) -> Result<(), Failur
         ));
     }
     for name in folder.entries(JOINS)? {
-        look_at_join(folder.location.join(JOINS).join(&name), &name, report);
+        check_join_file(folder.location.join(JOINS).join(&name), &name, report);
     }
     let (unfinished, strangers) = folder.strangers()?;
     for name in unfinished {
@@ -204,7 +204,7 @@ pub(super) fn markers(folder: &Folder, report: &mut Report) -> Result<(), Failur
     Ok(())
 }
 
-fn look_at_join(path: PathBuf, name: &str, report: &mut Report) {
+fn check_join_file(path: PathBuf, name: &str, report: &mut Report) {
     let Some(channel) = name.strip_suffix(".join") else {
         let note = format!("{} is incomplete; the next start deletes it", path.display());
         return report.notes.push(note);
