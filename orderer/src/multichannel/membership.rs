@@ -46,8 +46,8 @@ impl NodeContext {
         let Some(members) = self.members(config)? else {
             return Ok(ConfiguredRole::Alone);
         };
-        let place = self.own_place(&members)?;
-        Ok(place.map_or(ConfiguredRole::Follower, ConfiguredRole::Consenter))
+        let index = self.own_place(&members)?;
+        Ok(index.map_or(ConfiguredRole::Follower, ConfiguredRole::Consenter))
     }
 
     /// Returns this node's index in `members`, matched by enrolment key, or by the cluster listener's key if the
@@ -111,8 +111,8 @@ impl NodeContext {
         let channel = config.channel_id();
         let members = self.members(config).ok().flatten().unwrap_or_default();
         match self.index_by_enrolment(&members) {
-            Some(place) => {
-                let (own, identity) = (members[place].id, Arc::clone(&self.identity));
+            Some(index) => {
+                let (own, identity) = (members[index].id, Arc::clone(&self.identity));
                 self.cluster.node_transport(channel, own, identity)
             }
             None => self.cluster.transport(channel),
@@ -132,16 +132,16 @@ impl NodeContext {
             .map_err(RoleError::Consenter)
     }
 
-    /// Returns the id of the member at index `place`, according to `config` and the blocks up to `number`.
+    /// Returns the id of the member at index `index`, according to `config` and the blocks up to `number`.
     pub(super) fn consenter_id(
         &self,
         config: &Bundle,
-        place: usize,
+        index: usize,
         reader: &BlockReader,
         number: BlockNumber,
     ) -> Option<ConsenterId> {
         let members = self.consenters.members(config, &newest_metadata(reader, number)?);
-        members.ok()??.get(place).map(|member| member.id)
+        members.ok()??.get(index).map(|member| member.id)
     }
 
     /// Rejects a change to a consensus type under which this node would not order, because this node runs the chain
@@ -151,7 +151,7 @@ impl NodeContext {
             return Ok(checked);
         };
         let reason = match self.role(config) {
-            Ok(ConfiguredRole::Consenter(place)) if self.has_other_tls_index(config, place) => {
+            Ok(ConfiguredRole::Consenter(index)) if self.has_other_tls_index(config, index) => {
                 "the enrolment certificate of this node is in the entry of another consenter".to_owned()
             }
             Ok(role) if role.orders() => {
@@ -167,10 +167,10 @@ impl NodeContext {
         }))
     }
 
-    /// Whether the entry with this node's TLS key is not the one at `place`.
-    fn has_other_tls_index(&self, config: &Bundle, place: usize) -> bool {
+    /// Whether the entry with this node's TLS key is not the one at `index`.
+    fn has_other_tls_index(&self, config: &Bundle, index: usize) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
-        matches!(self.cluster.own_place(&members), Ok(Some(by_tls)) if by_tls != place)
+        matches!(self.cluster.own_place(&members), Ok(Some(by_tls)) if by_tls != index)
     }
 }
 
@@ -218,12 +218,12 @@ impl Host for StopWhenConsenter {
     fn config_in_force(&self, number: BlockNumber, config: &Arc<Bundle>) -> FollowDecision {
         let mut unusable_id = self.unusable_id.lock();
         match self.node.role(config) {
-            Ok(ConfiguredRole::Consenter(place))
+            Ok(ConfiguredRole::Consenter(index))
                 if unusable_id.is_none()
                     || Requirements::for_config(config).listed_identities
-                    || self.node.consenter_id(config, place, &self.reader, number) != *unusable_id =>
+                    || self.node.consenter_id(config, index, &self.reader, number) != *unusable_id =>
             {
-                tracing::debug!(target: LOGGER, "block {number} has this node as consenter {place}");
+                tracing::debug!(target: LOGGER, "block {number} has this node as consenter {index}");
                 FollowDecision::Stop
             }
             Ok(ConfiguredRole::Alone) => FollowDecision::Stop,

@@ -79,7 +79,7 @@ impl View {
         node: &NodeContext,
     ) -> Result<(Self, NewestBlock), ChannelError> {
         let newest = NewestBlock::read(&reader)?;
-        let bundle = config_in_force(&reader, newest.last_config)?;
+        let bundle = current_config(&reader, newest.last_config)?;
         if bundle.channel_id() != channel {
             let found = bundle.channel_id().clone();
             return Err(ChannelError::OtherChannel { found });
@@ -172,7 +172,7 @@ impl NewestBlock {
 
 /// Reads the latest config, in block `number`. It is revalidated against the preceding config, since the data on disk
 /// may be corrupt.
-fn config_in_force(reader: &BlockReader, number: BlockNumber) -> Result<Bundle, ChannelError> {
+fn current_config(reader: &BlockReader, number: BlockNumber) -> Result<Bundle, ChannelError> {
     let block = read_block(reader, number)?;
     let Some(before) = number.0.checked_sub(1).map(BlockNumber) else {
         return Ok(Bundle::from_block(&block)?);

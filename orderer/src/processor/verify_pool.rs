@@ -145,12 +145,12 @@ mod tests {
     struct Held {
         pool: VerifyPool<Piece>,
         taken: Receiver<Vec<usize>>,
-        go_on: Sender<()>,
+        release: Sender<()>,
     }
 
     impl Held {
         fn start(threads: usize) -> Self {
-            let ((taken_tx, taken), (go_on, gate)) = (unbounded(), bounded(0));
+            let ((taken_tx, taken), (release, gate)) = (unbounded(), bounded(0));
             let run = move |pieces: Vec<Piece>| {
                 // Both fail at the end of the test.
                 let _ = taken_tx.send(pieces.iter().map(|piece| piece.0).collect());
@@ -159,7 +159,7 @@ mod tests {
             Self {
                 pool: VerifyPool::start(threads, run).unwrap(),
                 taken,
-                go_on,
+                release,
             }
         }
 
@@ -176,7 +176,7 @@ mod tests {
         for envelopes in [2, 3, 4] {
             held.pool.put(Piece(envelopes));
         }
-        held.go_on.send(()).unwrap();
+        held.release.send(()).unwrap();
         assert_eq!(held.taken(), [2, 3, 4]);
     }
 
@@ -188,9 +188,9 @@ mod tests {
             assert_eq!(held.taken(), [1]);
         }
         (0..6).for_each(|_| held.pool.put(Piece(1)));
-        held.go_on.send(()).unwrap();
+        held.release.send(()).unwrap();
         assert_eq!(held.taken(), [1; 3]);
-        held.go_on.send(()).unwrap();
+        held.release.send(()).unwrap();
         assert_eq!(held.taken(), [1; 2]);
     }
 
@@ -204,7 +204,7 @@ mod tests {
             held.pool.put(Piece(envelopes));
         }
         for expected in [&[TAKEN_MAX - 1, 1][..], &[1], &[4 * TAKEN_MAX], &[1]] {
-            held.go_on.send(()).unwrap();
+            held.release.send(()).unwrap();
             assert_eq!(held.taken(), expected);
         }
     }

@@ -82,13 +82,13 @@ mod tests {
 
     /// Ten files of 10 blocks and 100 bytes, of which the oldest is 10 s old and the newest 1 s.
     fn files() -> Vec<SegmentFile> {
-        let file = |place: u64| SegmentFile {
+        let file = |index: u64| SegmentFile {
             segment: Segment {
-                first: BlockNumber(10 * place),
-                end: BlockNumber(10 * place + 10),
+                first: BlockNumber(10 * index),
+                end: BlockNumber(10 * index + 10),
             },
             bytes: 100,
-            age: Duration::from_secs(10 - place),
+            age: Duration::from_secs(10 - index),
         };
         (0..10).map(file).collect()
     }

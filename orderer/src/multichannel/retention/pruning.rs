@@ -114,7 +114,7 @@ impl Pruning {
             let all = node.members(&config).ok().flatten().into_iter().flatten();
             members.extend(
                 all.enumerate()
-                    .filter(|(place, _)| *place != own)
+                    .filter(|(index, _)| *index != own)
                     .map(|(_, member)| member),
             );
         }
@@ -343,10 +343,10 @@ impl Pruning {
         let asking = self.ledger()?.block_source().heights(self.members.clone());
         let answers = self.wait_for(asking)?.consenters;
         let mut state = self.retention().state.lock();
-        let consenters = self.members.iter().enumerate().map(|(place, member)| {
+        let consenters = self.members.iter().enumerate().map(|(index, member)| {
             let address = member.address();
             // A node that is still joining responds as if it did not have the channel.
-            let answer = answers.get(place).copied().flatten();
+            let answer = answers.get(index).copied().flatten();
             let answer = answer.map(|height| height.0).filter(|height| *height > 0);
             let known = state.heights.iter().find(|(known, _)| *known == address);
             Consenter {

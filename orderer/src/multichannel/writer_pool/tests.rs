@@ -9,7 +9,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 struct Scripted {
     name: &'static str,
     runs: Mutex<VecDeque<NextRun>>,
-    said: mpsc::Sender<&'static str>,
+    ran_tx: mpsc::Sender<&'static str>,
     running: AtomicUsize,
 }
 
@@ -22,16 +22,16 @@ impl Work for Scripted {
         );
         let next = self.runs.lock().pop_front().unwrap_or(NextRun::Idle);
         self.running.fetch_sub(1, Ordering::SeqCst);
-        let _ = self.said.send(self.name);
+        let _ = self.ran_tx.send(self.name);
         next
     }
 }
 
-fn scripted(name: &'static str, said: &mpsc::Sender<&'static str>, runs: &[NextRun]) -> Arc<dyn Work> {
+fn scripted(name: &'static str, ran_tx: &mpsc::Sender<&'static str>, runs: &[NextRun]) -> Arc<dyn Work> {
     Arc::new(Scripted {
         name,
         runs: Mutex::new(runs.iter().copied().collect()),
-        said: said.clone(),
+        ran_tx: ran_tx.clone(),
         running: AtomicUsize::new(0),
     })
 }
@@ -51,9 +51,9 @@ fn hung_channel_occupies_only_one_thread() {
     let pool = WriterPool::default();
     let (release, hung) = mpsc::channel();
     pool.schedule(Arc::new(Hung(Mutex::new(hung)))).unwrap();
-    let (said, ran_rx) = mpsc::channel();
+    let (ran_tx, ran_rx) = mpsc::channel();
     for _ in 0..100 {
-        pool.schedule(scripted("other", &said, &[NextRun::Again, NextRun::Idle]))
+        pool.schedule(scripted("other", &ran_tx, &[NextRun::Again, NextRun::Idle]))
             .unwrap();
     }
     for _ in 0..200 {
@@ -66,16 +66,16 @@ fn hung_channel_occupies_only_one_thread() {
 #[test]
 fn paused_channel_resumes_without_blocking_a_thread() {
     let pool = WriterPool::default();
-    let (said, ran_rx) = mpsc::channel();
+    let (ran_tx, ran_rx) = mpsc::channel();
     let pause = NextRun::After(Duration::from_millis(30));
     for _ in 0..2 * THREADS_MAX {
-        pool.schedule(scripted("waits", &said, &[pause])).unwrap();
+        pool.schedule(scripted("waits", &ran_tx, &[pause])).unwrap();
     }
     let first: Vec<_> = (0..2 * THREADS_MAX)
         .map(|_| ran_rx.recv_timeout(WAIT_MAX).unwrap())
         .collect();
     assert_eq!(first, vec!["waits"; 2 * THREADS_MAX]);
-    pool.schedule(scripted("goes on", &said, &[])).unwrap();
+    pool.schedule(scripted("goes on", &ran_tx, &[])).unwrap();
     let then: Vec<_> = (0..=2 * THREADS_MAX)
         .map(|_| ran_rx.recv_timeout(WAIT_MAX).unwrap())
         .collect();
@@ -89,9 +89,9 @@ fn paused_channel_resumes_without_blocking_a_thread() {
 #[test]
 fn threads_start_on_demand_and_exit_with_pool() {
     let pool = WriterPool::default();
-    let (said, ran_rx) = mpsc::channel();
+    let (ran_tx, ran_rx) = mpsc::channel();
     for _ in 0..50 {
-        pool.schedule(scripted("one", &said, &[])).unwrap();
+        pool.schedule(scripted("one", &ran_tx, &[])).unwrap();
         ran_rx.recv_timeout(WAIT_MAX).unwrap();
         std::thread::sleep(Duration::from_millis(1)); // until it waits again
     }

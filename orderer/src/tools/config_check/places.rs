@@ -55,7 +55,7 @@ pub(super) fn low_disks(folders: &[(&str, &Path)], guard: &DiskGuard) -> Vec<Fin
     folders
         .iter()
         .filter(|(_, folder)| device(folder).is_none_or(|device| seen.insert(device)))
-        .filter_map(|(key, folder)| room(key, folder, guard))
+        .filter_map(|(key, folder)| low_disk_warning(key, folder, guard))
         .collect()
 }
 
@@ -63,7 +63,7 @@ fn device(folder: &Path) -> Option<u64> {
     Some(existing(folder)?.metadata().ok()?.dev())
 }
 
-fn room(key: &str, folder: &Path, guard: &DiskGuard) -> Option<Finding> {
+fn low_disk_warning(key: &str, folder: &Path, guard: &DiskGuard) -> Option<Finding> {
     let free = free_bytes(existing(folder)?).ok()?;
     (free < guard.resume_free_bytes).then(|| {
         warning(Code::DiskLow, format!(

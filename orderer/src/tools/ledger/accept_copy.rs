@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = folder.settings("accept-copy")?;
     foreign::refuse(config).map_err(Failure::new)?;
     folder.check()?;
-    let usage = folder.look()?; // keeps the node from starting meanwhile
+    let usage = folder.try_lock()?; // keeps the node from starting meanwhile
     if usage.is_running() {
         let what = format!("a node is running on {}", folder.location.display());
         return Err(Failure::new(what).hint("stop it, then run the command again"));

@@ -121,7 +121,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let folder = arguments.folder.resolve()?;
     folder.check()?;
-    let usage = folder.look()?;
+    let usage = folder.try_lock()?;
     let inspection = Inspection::open(folder.chain(arguments.channel()?)?).map_err(Failure::new)?;
     confirm_replacing(arguments)?;
     let bytes = inspection.bytes().map_err(Failure::new)?;

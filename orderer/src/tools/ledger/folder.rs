@@ -115,7 +115,7 @@ impl Folder {
 
     /// Checks whether a node is running on the folder, and prevents one from starting while the lock is held. Writes
     /// nothing.
-    pub(super) fn look(&self) -> Result<FolderLock, Failure> {
+    pub(super) fn try_lock(&self) -> Result<FolderLock, Failure> {
         let path = self.location.join(LOCK_FILE);
         let file = match File::open(&path) {
             Ok(file) => file,

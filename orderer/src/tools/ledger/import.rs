@@ -14,7 +14,7 @@ use super::members::{MemberArguments, OwnKey, describe};
 use super::overlap::Overlap;
 use super::records::{Records, RecordsError};
 use super::reference::{self, ReferenceArguments};
-use super::staging::{ImportReport, refused, take, tell};
+use super::staging::{ImportReport, print_report, refused, take};
 use super::{damaged, progress};
 
 pub(super) const AFTER_HELP: &str = "\
@@ -100,7 +100,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let bytes = taken.bytes;
     taken.incoming.finish().map_err(refused)?;
     bar.finish_and_clear();
-    tell(&imported, arguments.json)?;
+    print_report(&imported, arguments.json)?;
     eprintln!("{}", speed(bytes, imported.height, began.elapsed()));
     Ok(())
 }

@@ -250,12 +250,12 @@ impl<'a> Logs<'a> {
     fn is_confirmed(&self, taken: &StagedChain<'_>) -> Result<bool, Failure> {
         let channel = &taken.channel;
         let here = StoppedAt::of(channel, &taken.newest);
-        let mut said = self.arguments.all_stopped_at.iter();
-        match said.find(|said| said.channel == *channel) {
-            Some(said) if *said == here => Ok(true),
-            Some(said) => {
+        let mut confirmed = self.arguments.all_stopped_at.iter();
+        match confirmed.find(|confirmed| confirmed.channel == *channel) {
+            Some(confirmed) if *confirmed == here => Ok(true),
+            Some(confirmed) => {
                 let what = format!(
-                    "channel {channel} ends here at {here}, not at {said}; the channel was not imported"
+                    "channel {channel} ends here at {here}, not at {confirmed}; the channel was not imported"
                 );
                 Err(Failure::new(what).hint(
                     "all members must import the same chain, the longest that any of them has: copy its blocks to \
@@ -283,8 +283,8 @@ mod tests {
 
     #[test]
     fn all_stopped_at_is_parsed_from_one_argument() {
-        let said: StoppedAt = "ch.1@12@5AC01DC39D2EE0F1".parse().unwrap();
-        assert_eq!(said.to_string(), "ch.1@12@5ac01dc39d2ee0f1");
+        let confirmed: StoppedAt = "ch.1@12@5AC01DC39D2EE0F1".parse().unwrap();
+        assert_eq!(confirmed.to_string(), "ch.1@12@5ac01dc39d2ee0f1");
         for wrong in [
             "ch1@12",
             "ch1@x@5ac01dc39d2ee0f1",

@@ -20,7 +20,7 @@ use protos::{ChannelId, SealedBlock};
 
 use super::folder::{self, Folder};
 use super::members::{Logs, MemberArguments, OwnKey, describe};
-use super::staging::{ImportReport, refused, take, tell};
+use super::staging::{ImportReport, print_report, refused, take};
 use super::{damaged, progress, say};
 
 const CHAINS: &str = "chains";
@@ -70,7 +70,7 @@ pub(super) fn run(
     let factory = target.open()?;
     let logs = Logs::open(members, config, true)?;
     for channel in &source.channels {
-        tell(&source.move_channel(channel, &factory, &logs)?, json)?;
+        print_report(&source.move_channel(channel, &factory, &logs)?, json)?;
     }
     source.print_skipped(json);
     Ok(())

@@ -154,7 +154,7 @@ pub(super) struct ImportReport {
     pub(super) raft_log_begins_at: Option<u64>,
 }
 
-pub(super) fn tell(imported: &ImportReport, json: bool) -> Result<(), Failure> {
+pub(super) fn print_report(imported: &ImportReport, json: bool) -> Result<(), Failure> {
     if json {
         say(serde_json::to_string(imported).map_err(Failure::new)?);
         return Ok(());

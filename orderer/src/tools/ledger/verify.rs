@@ -95,7 +95,7 @@ pub(super) fn check(
     mut each: impl FnMut(&ChannelReport),
 ) -> Result<Report, Failure> {
     folder.check()?;
-    let usage = folder.look()?;
+    let usage = folder.try_lock()?;
     let mut report = Report {
         location: folder.location.clone(),
         in_use: usage.is_running(),
