@@ -126,7 +126,7 @@ fn log_reload<E: std::fmt::Display>(component: &str, outcome: Result<(), E>) {
     match outcome {
         Ok(()) => tracing::info!(target: LOGGER, "TLS files of {component} were reloaded"),
         Err(error) => {
-            tracing::error!(target: LOGGER, "TLS files of {component} are kept as they were: {error}")
+            tracing::error!(target: LOGGER, "TLS files of {component} are kept as they were: {error}");
         }
     }
 }

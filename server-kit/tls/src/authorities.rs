@@ -125,7 +125,7 @@ impl Authorities {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
         let intermediates = intermediates.iter().map(AsRef::as_ref);
         let result = self.as_in_go.check_shown(certificate, intermediates, usage, now);
-        verified.map_err(|reason| most_precise(refusal, reason))
+        result.map_err(|reason| most_precise(refusal, reason))
     }
 }
 

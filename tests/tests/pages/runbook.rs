@@ -15,7 +15,7 @@ const LIST_INDENT: &str = "   ";
 /// A heading and a step number. Commands before the first step have the number 0.
 type StepId = (String, u32);
 
-pub struct Runbook {
+pub(crate) struct Runbook {
     shell: Shell,
     folder: tempfile::TempDir,
     steps: BTreeMap<StepId, Vec<Step>>,
@@ -24,7 +24,7 @@ pub struct Runbook {
 
 impl Runbook {
     /// Opens a page of `docs/operating`, and starts a shell in which `NODES` lists `nodes` free addresses.
-    pub fn open(name: &str, nodes: usize) -> Self {
+    pub(crate) fn open(name: &str, nodes: usize) -> Self {
         let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operating");
         let steps = numbered_steps(&fs::read_to_string(pages.join(name)).expect("the page"));
         let addresses: Vec<_> = (0..nodes).map(|_| free_address()).collect();
@@ -39,12 +39,12 @@ impl Runbook {
         runbook
     }
 
-    pub fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
 
     /// Runs a command of the test, and returns its output.
-    pub fn run(&mut self, command: &str) -> String {
+    pub(crate) fn run(&mut self, command: &str) -> String {
         self.shell.step(&Step {
             command: command.to_owned(),
             output: None,
@@ -52,12 +52,12 @@ impl Runbook {
     }
 
     /// Runs a step of the page, which must succeed.
-    pub fn follow(&mut self, heading: &str, number: u32) -> String {
+    pub(crate) fn follow(&mut self, heading: &str, number: u32) -> String {
         self.run_step(heading, number, str::to_owned)
     }
 
     /// Runs a step on each of `nodes`.
-    pub fn follow_on(&mut self, nodes: &[u32], heading: &str, number: u32) {
+    pub(crate) fn follow_on(&mut self, nodes: &[u32], heading: &str, number: u32) {
         for node in nodes {
             self.run(&format!("on_node {node}"));
             self.follow(heading, number);
@@ -65,14 +65,14 @@ impl Runbook {
     }
 
     /// Runs a step that must exit with `status`.
-    pub fn follow_failing(&mut self, heading: &str, number: u32, status: u8) {
+    pub(crate) fn follow_failing(&mut self, heading: &str, number: u32, status: u8) {
         self.run_step(heading, number, |command| {
             format!("STATUS=0\n{{ {command}\n}} || STATUS=$?\ntest $STATUS = {status}")
         });
     }
 
     /// Repeats a verification step until all its commands succeed.
-    pub fn verify(&mut self, heading: &str, number: u32) -> String {
+    pub(crate) fn verify(&mut self, heading: &str, number: u32) -> String {
         self.run_step(heading, number, |command| {
             let all = command.trim().replace('\n', " && ");
             format!("until {{ {all}; }} > verified.log 2>&1; do sleep 0.2; done; cat verified.log")
@@ -80,7 +80,7 @@ impl Runbook {
     }
 
     /// Asserts that the test has run every command of the page.
-    pub fn finish(self) {
+    pub(crate) fn finish(self) {
         assert!(self.not_run.is_empty(), "steps not run: {:?}", self.not_run);
     }
 
@@ -100,7 +100,7 @@ impl Runbook {
     }
 }
 
-pub fn free_address() -> String {
+pub(crate) fn free_address() -> String {
     format!("127.0.0.1:{}", ports::free())
 }
 

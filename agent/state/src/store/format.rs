@@ -67,6 +67,7 @@ mod tests {
     use redb::backends::InMemoryBackend;
 
     use super::*;
+    use crate::fold::Source as _;
     use crate::wire::settlement::Params;
 
     fn store() -> Store {

@@ -180,7 +180,7 @@ fn balances(version: u64) -> Balances {
 async fn start_arbitrator(payments: &Payments) -> ChainArbitrator {
     let member = &payments.0;
     let arbitrator = ChainArbitrator::new(arbitrator::Parts {
-        life: member.life.clone(),
+        life: member.task_group.clone(),
         key: bob(),
         replica: member.replica.clone(),
         submitter: member.submitter.clone(),
@@ -190,7 +190,7 @@ async fn start_arbitrator(payments: &Payments) -> ChainArbitrator {
     });
     arbitrator.start(Ct::new()).await.unwrap();
     member
-        .life
+        .task_group
         .spawn(payments.clone().serve_closes(arbitrator.clone()));
     arbitrator
 }
