@@ -163,7 +163,7 @@ impl Writer {
             opened => opened?,
         };
         file.write_all(&request.bytes).inspect_err(|_| {
-            // The first error is reported.
+            // Ignore a failure to delete the file, because the write error is returned.
             let _ = fs::remove_file(&path);
         })
     }

@@ -23,7 +23,7 @@ use crate::metrics::Gauge;
 
 /// Budget of a process: more than a hundred blocks of 2 MiB.
 const BUDGET_BYTES: usize = 256 << 20;
-/// One reader may have the free memory divided by this.
+/// A reader's share is the free memory divided by this value.
 const SHARE: usize = 8;
 /// Minimum share of a reader.
 pub const PART_BYTES_MIN: usize = 32 << 10;
@@ -146,7 +146,8 @@ impl Reader {
         self.share() < SHORT_BYTES
     }
 
-    /// Counts `bytes` until the last clone of the result is dropped. None if the reader would exceed its share.
+    /// Counts `bytes` against the budget until the last clone of the result is dropped. Returns `None` if the reader
+    /// would exceed its share.
     pub fn hold(&self, bytes: &Bytes) -> Option<Bytes> {
         let mut held = self.budget.0.held.lock();
         let in_flight = self.in_flight.bytes.load(Ordering::Relaxed);

@@ -94,7 +94,7 @@ impl SeekRequest {
         &self.opened.channel_header.channel_id
     }
 
-    /// Identity bytes of its signer.
+    /// Returns the serialized identity of the signer.
     pub fn creator(&self) -> &Bytes {
         &self.creator
     }

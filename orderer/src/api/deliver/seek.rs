@@ -65,7 +65,7 @@ pub(super) struct BlockSink<'a> {
 }
 
 impl Seek {
-    /// Checks 5 to 9 of `docs/spec/behaviour.md` §2.2; the error is the status that ends the request.
+    /// Performs checks 5 to 9 of `docs/spec/behaviour.md` §2.2. On failure, returns the final status of the request.
     pub(super) fn begin(
         request: SeekRequest,
         source: Arc<dyn Source>,
@@ -245,7 +245,7 @@ impl Seek {
         if stop > number { stop.min(end) } else { end }
     }
 
-    /// Head and bytes of a block, in the form that the request asks for.
+    /// Returns the frame prefix and the bytes of a block in the requested format.
     fn framed(&self, block: &SealedBlock) -> [Bytes; 2] {
         if self.headers_only {
             message::header_with_signatures(block)

@@ -8,7 +8,7 @@ use super::shares::Key;
 /// A client, identified by its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Client {
-    /// Hash of its subject key identifier, or else of its public key.
+    /// Hash of the subject key identifier, or of the public key if the certificate has no such identifier.
     pub key: Key,
     /// Hash of the authority key identifier, or of the issuer name if there is none.
     pub organisation: Key,

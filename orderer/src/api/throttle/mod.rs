@@ -50,7 +50,7 @@ struct State {
 }
 
 impl Throttle {
-    /// Counts the envelopes that have to wait in `delayed`.
+    /// Creates a throttle. The `delayed` counter records the number of delayed envelopes.
     pub fn new(settings: Throttling, delayed: Counter) -> Self {
         Self(Arc::new(Inner {
             state: Mutex::new(State {

@@ -75,7 +75,7 @@ impl Shares {
         }
     }
 
-    /// The rate of one of `count` clients.
+    /// Returns the per-client rate when `count` clients are active.
     #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
     fn each(&self, count: usize) -> f64 {
         self.rate / count as f64

@@ -81,7 +81,7 @@ impl Watcher for NoWatcher {
 /// ledger has no config to verify blocks against.
 ///
 /// # Errors
-/// The ledger failed.
+/// Returns an error if the ledger cannot be read or written.
 pub async fn drive(job: Job, watcher: &mut dyn Watcher) -> Result<(), WriteError> {
     let Some(bundle) = job.appender.bundle() else {
         return futures::future::pending().await;
@@ -108,7 +108,7 @@ struct Slot {
     link: Arc<Link>,
     /// Cancels the running step.
     abort: Option<AbortHandle>,
-    /// Kept here between two reads.
+    /// The open stream, stored here between reads.
     stream: Option<Box<DeliverStream>>,
     first: BlockNumber,
     last: Option<BlockNumber>,
@@ -164,7 +164,7 @@ impl Driver {
         driver
     }
 
-    /// Uses the sources in `bundle`, if they have changed. Nothing may be in flight to the disk.
+    /// Switches to the sources in `bundle` if they have changed. Must not be called while block writes are pending.
     fn take_sources(&mut self, bundle: &Bundle) {
         let fixed = self.job.endpoints.clone();
         let mut wanted = fixed.unwrap_or_else(|| self.job.puller.sources(bundle));
@@ -374,7 +374,7 @@ impl Driver {
         }
     }
 
-    /// Handles a durable block. False if the watcher ends the fetch.
+    /// Handles a block that has become durable. Returns false if the watcher stops the fetch.
     fn written(&mut self, written: WrittenBlock, watcher: &mut dyn Watcher) -> Result<bool, WriteError> {
         written.result?;
         self.plan.durable(written.bytes);
@@ -420,7 +420,7 @@ async fn read(
     }
 }
 
-/// Waits for the running work, and clears it; never ready while there is none.
+/// Waits for `work` to complete and resets it to `None`. Never completes if `work` is `None`.
 async fn finished<T>(work: &mut Option<BoxFuture<'static, T>>) -> T {
     let Some(running) = work else {
         return futures::future::pending().await;
@@ -430,7 +430,7 @@ async fn finished<T>(work: &mut Option<BoxFuture<'static, T>>) -> T {
     result
 }
 
-/// Verifies `run` on a blocking thread, after fetching the proof that blocks from before a migration need.
+/// Verifies `run` on a blocking thread. First fetches the proof required for blocks that precede a migration.
 async fn verify(
     mut verifier: Verifier,
     run: Vec<SealedBlock>,
