@@ -107,7 +107,7 @@ pub struct BftCore {
     sync: Synchronizer,
     silence: Option<Silence>,
     shutdown: Shutdown,
-    // These three carry the fields of `Step` from one step to the next.
+    // These three fields carry the fields of `Step` from one step to the next.
     now: u64,
     counts: BftCounts,
     heartbeat_at: u64,
@@ -358,8 +358,8 @@ impl BftCore {
         }
     }
 
-    /// Stops voting if a block proves that the log lacks votes, as after a join with a new disk. Restarts the
-    /// non-voting period if the block proves that its goal is too low.
+    /// Stops voting if a block proves that the log lacks votes, for example after a join with a new disk. Restarts the
+    /// non-voting period if the block proves that the goal of that period is too low.
     fn detect_lost_votes(&mut self, block: &Block, ctx: &mut Step<'_>) {
         let silence = self.silence.as_ref();
         let reach = silence.map_or(Some(self.log.reach()), Silence::reach);

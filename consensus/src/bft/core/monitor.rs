@@ -1,4 +1,5 @@
-//! The heartbeat monitor: detects a failed leader, and that this member is behind (`docs/spec/bft.md` §3.7).
+//! The heartbeat monitor, which detects when the leader has failed or this member has fallen behind (`docs/spec/bft.md`
+//! §3.7).
 
 use std::collections::BTreeSet;
 
@@ -115,7 +116,7 @@ impl Monitor {
         is_due
     }
 
-    /// Whether the Commits of other members show that they continue without this one.
+    /// Whether the Commits of other members show that they are making progress without this member.
     pub(super) fn is_stalled(&self, state: Snapshot, votes: &Votes, config: &BftConfig, now: u64) -> bool {
         let (idle, faulty_max) = (now - self.last_block_at, config.faulty_max());
         idle >= STALL_TICKS && votes.ahead_of(state.position()) > faulty_max

@@ -33,7 +33,7 @@ pub(super) struct NewViewExchange {
     new_views: BTreeMap<ConsenterId, Received<NewView>>,
     has_sent_data: bool,
     has_built_new_view: bool,
-    /// The number of other members' entries with which the in-flight rule was last undecided.
+    /// The number of entries from other members at the last time that the in-flight rule gave no result.
     undecided_with: Option<usize>,
     /// The leader has waited one resend interval for view data that decides the in-flight rule.
     has_waited: bool,
@@ -63,7 +63,7 @@ impl<T> Received<T> {
         }
     }
 
-    /// Returns the message once, if it is for `view`.
+    /// Returns the message if it is for `view` and has not been returned before.
     fn take_unverified(&mut self, view: u64) -> Option<&T> {
         (self.view == view && !std::mem::replace(&mut self.is_verified, true)).then_some(&self.message)
     }
@@ -264,7 +264,8 @@ impl NewViewExchange {
         self.has_built_new_view = true;
         self.new_views
             .insert(members.own(), Received::new(view, NewView { signed_view_data }));
-        // Otherwise the leader validates the proposal first: a Byzantine member must not spoil every view with an invalid one.
+        // If the in-flight rule gave no result, the leader validates the proposal first, so that a Byzantine member
+        // cannot make every view fail with an invalid proposal.
         if is_decided {
             self.announce(members, ctx);
         }
@@ -287,7 +288,8 @@ impl NewViewExchange {
         }
     }
 
-    /// Drops this leader's unannounced `NewView` for an invalid proposal, so that it chooses again.
+    /// Drops this leader's unannounced `NewView` after its proposal was found invalid, so that the leader chooses a
+    /// proposal again.
     pub(super) fn discredit_reporters(&mut self, own: ConsenterId) {
         // The reporters may have sent other view data in the meantime.
         let unsent = self.new_views.remove(&own).into_iter();
@@ -306,8 +308,8 @@ impl NewViewExchange {
 pub(super) fn own_view_data(state: Snapshot, config: &BftConfig, ledger: &Ledger, round: &Round) -> ViewData {
     let in_flight = round.accepted().filter(|one| one.at.sequence == state.sequence());
     let Decision { proposal, signatures } = &ledger.tip().decision;
-    // A stored block may be padded with signatures, and members would reject the whole message. Without the signatures,
-    // a member that lacks the block fetches it.
+    // A stored block may be padded with signatures, which would cause members to reject the whole message. If the
+    // signatures are omitted, a member that lacks the block fetches the block instead.
     let fit = ledger.limits(config).admits_signatures(signatures);
     ViewData {
         next_view: state.current,
@@ -323,7 +325,7 @@ fn is_awaited(state: Snapshot, view: u64) -> bool {
     view == state.current.saturating_add(1) || view == state.current && !state.is_in_view()
 }
 
-/// A prepared proposal that a quorum of the view data is compatible with, the first entry included.
+/// Returns a prepared proposal that is compatible with a quorum of the view data entries, including the first entry.
 fn choose_prepared(data: &[ViewData], quorum: usize) -> Option<&Proposal> {
     let own = data.first()?;
     data.iter().filter_map(prepared).find(|candidate| {
@@ -332,7 +334,7 @@ fn choose_prepared(data: &[ViewData], quorum: usize) -> Option<&Proposal> {
     })
 }
 
-/// Whether a member is locked on no other proposal.
+/// Whether the sender of `data` is either unlocked or locked on `proposal`.
 fn is_compatible(data: &ViewData, proposal: &Proposal) -> bool {
     prepared(data).is_none_or(|locked| locked == proposal)
 }

@@ -153,7 +153,8 @@ impl Pool {
         self.drop_invalid(invalid, ctx);
     }
 
-    /// Handles the rejection of this leader's own proposal: drops the requests that fail revalidation, or all if none does.
+    /// Handles the rejection of this leader's own proposal. Drops the requests that fail revalidation, or all requests
+    /// of the proposal if none of them fails.
     pub(super) fn drop_batch(
         &mut self,
         proposal: &Proposal,

@@ -113,7 +113,8 @@ impl BftCore {
             Ok(None) => return,
             Err(error) => return self.members.refuse(from, &error, ctx),
         };
-        // View data counts only with the same last decision as the leader's, so the lagging side must fetch blocks.
+        // View data counts only if its last decision matches the leader's, so the member that is behind must fetch
+        // blocks.
         if last > state.sequence() {
             self.sync.schedule();
         } else if last < state.decided {
@@ -154,7 +155,8 @@ impl BftCore {
     }
 }
 
-/// The view of a vote or proposal. Assists have none, because members also send them after they have left the view.
+/// Returns the view of a vote or proposal. Returns `None` for assist votes, because members also send those after they
+/// have left the view.
 fn active_view(content: &Content) -> Option<u64> {
     match content {
         Content::PrePrepare(message) => Some(message.view),

@@ -132,8 +132,9 @@ impl Round {
     /// Records that a member has prepared the proposal with `digest` at `at` or, without a digest, has started that view.
     /// Returns whether this releases the lock.
     ///
-    /// A correct member does either only if no other proposal was decided in an earlier view, so f+1 dissenters release the lock.
-    /// The release is not logged: after a restart the lock holds until they have repeated their messages.
+    /// A correct member takes either step only if no other proposal was decided in an earlier view, so f+1 dissenters
+    /// release the lock. The release is not logged, so after a restart the lock remains until the dissenters have
+    /// repeated their messages.
     pub(super) fn note_dissent(
         &mut self,
         state: Snapshot,

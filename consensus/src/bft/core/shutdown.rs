@@ -6,7 +6,7 @@ use super::Action;
 use super::step::{Snapshot, Step, ticks};
 use crate::chain::Ended;
 
-/// Maximum ticks that a leader waits for its successor. If all members stop together, there is none.
+/// Maximum number of ticks that a leader waits for its successor. If all members stop together, there is no successor.
 const HANDOVER_TICKS: u64 = 3;
 
 #[derive(Debug)]

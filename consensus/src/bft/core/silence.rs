@@ -22,7 +22,7 @@ pub(super) struct Silence {
     /// The first state reported by each member. Later states would keep moving the goal while the channel orders
     /// blocks.
     states: BTreeMap<ConsenterId, Position>,
-    /// The goal is set only when more syncs than this have finished.
+    /// The goal is set only after the number of finished syncs exceeds this value.
     stale_syncs: u64,
     goal: Option<Goal>,
 }
@@ -63,7 +63,8 @@ impl Silence {
             return;
         }
         self.states.insert(from, reported);
-        // Blocks prove what a single state cannot, so one Byzantine member with a low state does not lower the goal.
+        // Fetched blocks provide proof that a single reported state cannot, so one Byzantine member that reports an old
+        // state cannot lower the goal.
         if reported.sequence >= state.sequence() && self.goal.is_none() {
             self.stale_syncs = sync.finished() + u64::from(sync.is_fetching());
         }
@@ -127,7 +128,8 @@ impl Silence {
         });
         goal.position.view = goal.position.view.max(attested.view);
         goal.position.sequence = goal.position.sequence.max(attested.sequence);
-        // A single state may be the only correct one. A false state only makes this member wait for the sequence.
+        // A state reported by a single member may be the only correct state. A false state only makes this member wait
+        // until the sequence is decided.
         let reported = self.states.values().map(|state| state.view);
         goal.starting_view = reported.fold(goal.starting_view, u64::max);
         // States do not show a view change in progress, but its requests are repeated within this interval.

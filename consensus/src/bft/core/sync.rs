@@ -57,7 +57,7 @@ impl Synchronizer {
         self.states.retain(|id, _| members.contains(*id));
     }
 
-    /// The sync starts after the backoff, so that Byzantine members cannot keep this one busy.
+    /// Schedules a sync. The sync starts after the backoff, so that Byzantine members cannot keep this member busy.
     pub(super) fn schedule(&mut self) {
         self.is_scheduled = true;
     }
@@ -135,7 +135,8 @@ impl Synchronizer {
         groups.rfind(|equal| equal.len() >= enough).map(|equal| equal[0])
     }
 
-    /// Polls the other members: often while this member has no working leader, and otherwise to see which are active.
+    /// Polls the other members for their states. Polls frequently while this member has no working leader, and
+    /// otherwise only to find out which members are active.
     pub(super) fn tick(
         &mut self,
         state: Snapshot,
