@@ -14,7 +14,7 @@ use crate::structure::{GroupAt, StructureError};
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApplicationConfig {
     pub capabilities: ApplicationCapabilities,
-    /// Resource name to the policy that guards it.
+    /// Maps each resource name to the policy that guards it.
     pub acls: BTreeMap<String, String>,
     /// Keyed by group name.
     pub organizations: BTreeMap<String, ApplicationOrg>,

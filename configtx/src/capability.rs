@@ -73,8 +73,8 @@ impl ChannelCapabilities {
         self.level >= ChannelLevel::V1_4_2
     }
 
-    /// `V3_0`: no channel-wide addresses, endpoints in every orderer organisation, identifier headers in block
-    /// signatures, BFT.
+    /// Returns true for `V3_0`, which forbids channel-wide addresses, requires endpoints in every orderer organisation,
+    /// and allows BFT and identifier headers in block signatures.
     pub fn v3(&self) -> bool {
         self.level >= ChannelLevel::V3_0
     }

@@ -12,7 +12,7 @@ use crate::structure::{GroupAt, StructureError};
 pub struct ChannelConfig {
     /// `SHA256` or `SHA3_256`. Blocks are hashed with SHA-256 regardless of this value.
     pub hashing_algorithm: String,
-    /// Channel-wide `host:port` of orderers; empty on today's channels.
+    /// The channel-wide `host:port` addresses of the orderers. Empty on current channels.
     pub orderer_addresses: Vec<String>,
     /// A leftover from system channels. Empty if absent.
     pub consortium: String,
@@ -29,7 +29,7 @@ impl ChannelConfig {
             keys::CONSORTIUM,
             keys::ORDERERS,
         ])?;
-        // Unused here, but it must decode.
+        // The `Orderers` value is not used here, but it must be decodable.
         channel.value::<Orderers>(keys::ORDERERS)?;
         let capabilities = channel.value::<Capabilities>(keys::CAPABILITIES)?;
         let config = Self {

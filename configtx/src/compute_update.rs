@@ -175,7 +175,7 @@ trait Element: Clone {
     /// Returns a copy of the element as newly added, with version 0.
     fn as_new(&self) -> Self;
 
-    /// None if both are equal.
+    /// Returns the change to `updated`, or `None` if the two elements are equal.
     fn change_to(&self, updated: &Self) -> Option<Change<Self>>;
 }
 

@@ -1,7 +1,7 @@
 //! Consenters and options in the metadata of a consensus type.
 //!
-//! Decodes them and makes the checks that need no other config, certificate or clock; the others belong to the
-//! consenter. Source: `docs/spec/rules.md` §8.3 and §8.4.
+//! This module decodes the metadata and runs the checks that need no other config, certificate or clock. The consenter
+//! runs the remaining checks. Source: `docs/spec/rules.md` §8.3 and §8.4.
 
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
@@ -24,8 +24,8 @@ pub const BFT: &str = "BFT";
 /// The consensus types other than [`BFT`] whose blocks carry the signatures of a quorum.
 static QUORUM_TYPES: RwLock<Vec<&str>> = RwLock::new(Vec::new());
 
-/// Declares, for this process, that a quorum of the listed consenters signs each block of the consensus type `kind`. Registering
-/// a consenter does this in a node; a client calls it before it reads such a channel.
+/// Declares, for this process, that a quorum of the listed consenters signs each block of the consensus type `kind`. A
+/// node calls this function when it registers a consenter. A client must call it before reading a channel of that type.
 pub fn declare_signature_quorum(kind: &'static str) {
     QUORUM_TYPES
         .write()
@@ -70,9 +70,9 @@ pub struct RaftOptions {
     pub tick_interval: Duration,
     /// Ticks without a leader until a member campaigns; more than [`heartbeat_ticks`](Self::heartbeat_ticks).
     pub election_ticks: u32,
-    /// Ticks between a leader's heartbeats; above 0.
+    /// The number of ticks between a leader's heartbeats. Greater than 0.
     pub heartbeat_ticks: u32,
-    /// Blocks a leader proposes before one of them is committed; above 0.
+    /// The maximum number of proposed blocks that are not yet committed. Greater than 0.
     pub inflight_blocks_max: u32,
     /// Bytes of blocks between two snapshots; 0 means the built-in default.
     pub snapshot_interval_bytes: u32,

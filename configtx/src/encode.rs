@@ -27,7 +27,7 @@ pub fn encode_config(config: &Config) -> Vec<u8> {
     out
 }
 
-/// Serializes a config update in the same way. `isolated_data`, which nothing uses, is left out.
+/// Serializes a config update in the same way as [`encode_config`]. The unused field `isolated_data` is omitted.
 pub fn encode_config_update(update: &ConfigUpdate) -> Vec<u8> {
     let mut out = Vec::new();
     if !update.channel_id.is_empty() {

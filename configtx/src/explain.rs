@@ -51,7 +51,7 @@ pub enum ElementChange {
 /// The policy that governs a change to an element.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AskedPolicy {
-    /// None: adding or removing an element also changes the group that lists it.
+    /// No policy applies, because adding or removing an element also changes the group that lists the element.
     None,
     /// The policy at this path in [`Explanation::policies`].
     Known(String),

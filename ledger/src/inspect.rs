@@ -291,7 +291,7 @@ mod tests {
 
     const FILE: &str = "blocks-00000000000000000000.v1";
 
-    /// Ten blocks in files of two records each, one sync a block.
+    /// Writes ten blocks into files of two records each, syncing after every block.
     fn disk(segment_bytes_max: u64) -> SimDisk {
         let disk = SimDisk::new(1);
         let mut writer = SegmentWriter::resume(disk.root(), segment_bytes_max, None, Height::EMPTY);

@@ -70,7 +70,7 @@ pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<(
     )
 }
 
-/// Moves the mark from `old` to `new`, after the kept blocks are durable. Durable when it returns.
+/// Durably moves the pruning marker from `old` to `new`, after syncing the kept blocks.
 pub(crate) fn mark(folder: &dyn Directory, old: BlockNumber, new: BlockNumber) -> io::Result<()> {
     folder.sync_dir()?;
     match folder.create(&mark_name(new)) {

@@ -19,7 +19,7 @@ use crate::segment::{RecordLocation, RecordStart};
 const INDEX_BATCH_RECORDS: usize = 1024;
 /// Bytes of blocks per index update, which roughly bounds the data to reread after a crash.
 const INDEX_BATCH_BYTES: u64 = 32 << 20;
-/// Positions after recently read blocks that are kept, one for each reader. Further readers use the index.
+/// The maximum number of remembered read positions, one per reader. Additional readers use the index.
 const RECENT_READS_MAX: usize = 64;
 
 /// Finds the records of one channel's durable blocks.
@@ -94,7 +94,7 @@ impl RecordLocator {
         }
     }
 
-    /// Adds the locations that the index lacks. If it fails, they stay in memory.
+    /// Adds the locations that the index lacks. If the update fails, the locations stay in memory.
     ///
     /// Only the one writer of the channel calls this, so nothing is added between the two locks.
     pub(crate) fn flush_to_index(&self) {
@@ -111,7 +111,8 @@ impl RecordLocator {
         newest.recent_bytes = 0;
     }
 
-    /// The record of block `number`, which must be durable, or one before it in the same file.
+    /// Returns the start of the record of block `number`, or of an earlier record in the same file. The block must be
+    /// durable.
     pub(crate) fn find(&self, number: BlockNumber) -> RecordStart {
         let newest = self.newest.read().unwrap_or_else(PoisonError::into_inner);
         let recent = number.0.checked_sub(newest.first.0);
@@ -181,7 +182,7 @@ impl RecordLocator {
         drop(newest);
         self.recent_reads().clear();
         if !indexed.is_empty() {
-            // If it fails, blocks are found from the beginning of their file.
+            // If the index update fails, blocks are found by scanning from the beginning of their file.
             let _ = self.index.insert(&self.channel, first, indexed);
         }
     }

@@ -43,7 +43,7 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// The block that cannot be read; none if it is pruned, or the channel is gone.
+    /// Returns the number of the unreadable block, or `None` if the block was pruned or the channel was removed.
     pub fn block(&self) -> Option<BlockNumber> {
         match self {
             Self::Damaged(damage) => Some(damage.block),
@@ -59,7 +59,7 @@ pub(crate) struct Shared {
     pub(crate) channel: ChannelId,
     pub(crate) locator: RecordLocator,
     pub(crate) cache: RecentBlocks,
-    /// Single blocks before the first segment file.
+    /// The individual blocks that are kept before the first segment file.
     kept: Mutex<BTreeSet<BlockNumber>>,
     height: AtomicU64,
     removed: AtomicBool,
@@ -145,7 +145,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Reads a durable block from disk, or its second copy if it has one and cannot be read.
+    /// Reads a durable block from disk. Falls back to the spare copy, if there is one, when the read fails.
     pub(crate) fn read_any(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
         self.read(number).or_else(|error| self.spare(number).ok_or(error))
     }
@@ -158,7 +158,7 @@ impl Shared {
     pub(crate) fn read(&self, number: BlockNumber) -> Result<SealedBlock, ReadError> {
         let is_in_segment = || number >= self.locator.first();
         let read = is_in_segment().then(|| self.read_in_segment(number));
-        // Its file may have been pruned while it was read.
+        // The block's segment file may have been pruned during the read.
         let read = read.filter(|read| read.is_ok() || is_in_segment());
         let read = read.unwrap_or_else(|| {
             kept::read(&*self.files.folder, number)
@@ -324,7 +324,7 @@ impl BlockReader {
         self.0.files.folder.path().join(file_name(segment.first))
     }
 
-    /// The block with this number; none at or above the [`height`](Self::height).
+    /// Returns the block with this number, or `None` if the number is at or above the [`height`](Self::height).
     ///
     /// The newest blocks come from memory, others from disk with their checksum verified.
     pub fn get(&self, number: BlockNumber) -> Result<Option<SealedBlock>, ReadError> {
@@ -359,7 +359,7 @@ impl BlockReader {
         self.0.read(number).map(|block| block.bytes().len())
     }
 
-    /// The newest block; none in an empty chain.
+    /// Returns the newest block, or `None` if the chain is empty.
     pub fn tip(&self) -> Result<Option<SealedBlock>, ReadError> {
         self.height().tip().map_or(Ok(None), |number| self.get(number))
     }

@@ -1,4 +1,5 @@
-//! A spare copy of the newest config block, without which a channel cannot be opened, in a separate file.
+//! Stores a spare copy of the newest config block in a separate file, because a channel cannot be opened without that
+//! block.
 //!
 //! The file contains one record in the segment format. It is not synced, because readers verify it and normally have
 //! the original.

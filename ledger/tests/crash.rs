@@ -42,7 +42,7 @@ fn channel() -> ChannelId {
     ChannelId::parse("one").unwrap()
 }
 
-/// The one chain that is written in a run; block sizes from the seed.
+/// Builds the chain that a run writes. The seed determines the block sizes.
 fn chain(chance: &mut Chance) -> Vec<SealedBlock> {
     let mut previous = [0; 32];
     let mut next = |number: usize| {
@@ -181,7 +181,7 @@ fn published_blocks_survive_crashes_as_one_chain() {
     assert!(longest.0 > 100, "the run tries too little: {longest}");
 }
 
-/// A file of the channel and a byte in it.
+/// Picks a file of the channel and a byte in that file.
 fn place_for_a_flip(world: &mut World) -> (PathBuf, u64, usize) {
     let folder = world.disk.root().folder("chains").unwrap().folder("one").unwrap();
     let files = folder.list().unwrap();

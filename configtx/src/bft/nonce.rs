@@ -1,8 +1,9 @@
 //! Nonces of block signatures.
 //!
-//! Consenters agree on a block in one view. A consenter that signed it in that view may abandon it in the next, where
-//! others may be induced to sign it too, so signatures from different views must not be combined into a proof. The
-//! signed data does not include the view, so our consenters encode it in the nonce. Fabric's nonces are random.
+//! Consenters agree on a block in one view. A consenter that signed the block in that view may abandon it in the next
+//! view, where other consenters may be induced to sign the same block. Signatures from different views must therefore
+//! not be combined into a proof. The signed data does not include the view, so our consenters encode the view in the
+//! nonce. Fabric's nonces are random.
 
 /// Prefix of a nonce that encodes a view.
 const MADE_FOR: &[u8; 8] = b"for view";

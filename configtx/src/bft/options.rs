@@ -43,8 +43,8 @@ pub fn check_options(metadata: &[u8]) -> Result<Options, BftOptionsError> {
     check(Options::decode(metadata).map_err(BftOptionsError::Decode)?)
 }
 
-/// Decodes and validates the metadata of a BFT channel. Its batch limits are ignored and may be missing: the limits of
-/// `batch_size` replace them (`docs/spec/bft.md` §4.1), also in the result.
+/// Decodes and validates the metadata of a BFT channel. The batch limits in the metadata are ignored and may be
+/// missing. The limits of `batch_size` replace them in the returned options (`docs/spec/bft.md` §4.1).
 pub fn options_in_force(metadata: &[u8], batch_size: &BatchSize) -> Result<Options, BftOptionsError> {
     let mut options = Options::decode(metadata).map_err(BftOptionsError::Decode)?;
     check_batch_size(&options, batch_size)?;

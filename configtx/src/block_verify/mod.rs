@@ -149,8 +149,8 @@ fn listed_consenters(block: &Block) -> Option<Vec<Consenter>> {
     )
 }
 
-/// Returns a verified block in its stored form, with `proof` in slot 0. With `has_quorum`, the other slots, which are
-/// unsigned, are also rebuilt. A block without additions keeps its bytes.
+/// Returns a verified block in its stored form, with `proof` in slot 0. If `has_quorum` is true, the other slots, which
+/// are unsigned, are also rebuilt. If nothing has to be removed, the block's bytes are unchanged.
 pub(crate) fn without_additions(
     received: &SealedBlock,
     mut block: Block,

@@ -14,7 +14,7 @@ pub enum BundleError {
     /// The config has no root group.
     #[error("config has no channel group")]
     NoChannelGroup,
-    /// Capabilities without the value `Capabilities` in the orderer group.
+    /// A group has capabilities, but the orderer group has no `Capabilities` value.
     #[error("capabilities in group {group} require capabilities in the Orderer group")]
     CapabilitiesWithoutOrderer { group: &'static str },
     /// A group, a value or an MSP is invalid. Tools match the prefix of this message.

@@ -153,7 +153,7 @@ impl Bundle {
         self.policies.get(path)
     }
 
-    /// Whether it is the config of a system channel, which is no longer supported.
+    /// Returns true if this is the config of a system channel. System channels are no longer supported.
     pub fn has_consortiums(&self) -> bool {
         self.has_consortiums
     }

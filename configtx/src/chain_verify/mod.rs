@@ -5,8 +5,9 @@
 //!           in the order of the chain                             on any thread
 //! ```
 //!
-//! For blocks from other nodes, [`ChainVerifier::check`] does everything, and fails at the first invalid block. Tools
-//! that report all faults of a chain continue after each with [`ChainVerifier::take`]. Both apply the same rules.
+//! For blocks from other nodes, [`ChainVerifier::check`] runs all checks and fails at the first invalid block. Tools
+//! that report all faults of a chain use [`ChainVerifier::take`], which continues after a fault. Both apply the same
+//! rules.
 
 #[cfg(test)]
 mod tests;
@@ -87,7 +88,7 @@ struct NewestConfig {
 
 struct VerifiedBlock {
     block: Block,
-    /// Slot 0 with the signatures that count; none for block 0.
+    /// Slot 0, reduced to the signatures that count. `None` for block 0.
     proof: Option<Metadata>,
     config: Option<Arc<Bundle>>,
 }
@@ -115,7 +116,8 @@ impl CheckedBlock {
         self.brings_config
     }
 
-    /// False if its signatures cannot be checked: the config before it is missing, or it is block 0.
+    /// Returns false if the block's signatures cannot be checked, because the preceding config is missing or the block
+    /// is block 0.
     pub fn has_signers(&self) -> bool {
         self.signing_config.is_some()
     }
@@ -200,8 +202,9 @@ impl ChainVerifier {
         })
     }
 
-    /// Assumes that `block`, which may follow a gap, is the next block. Verifying it then shows whether the known
-    /// config is still current. A config block cannot show that, so it must really be the next block.
+    /// Treats `block`, which may follow a gap, as the next block. Verifying the block then shows whether the known
+    /// config is still current. A config block cannot confirm the known config, so no gap is allowed before a config
+    /// block.
     pub fn jump_to(&mut self, block: &SealedBlock) {
         let (number, next) = (block.number(), self.next());
         let is_data = block.decode().is_ok_and(|block| !is_config_block(&block));
@@ -306,7 +309,7 @@ impl ChainVerifier {
             faults.push(ChainError::LastConfig { number, named, due });
         }
         let slots = block.metadata.as_ref();
-        // A missing slot is reported with the number of slots.
+        // A missing slot is reported by the check of the slot count.
         let repeats = slots
             .and_then(|slots| slots.metadata.get(SLOT_LAST_CONFIG))
             .is_none_or(|slot| {

@@ -49,7 +49,7 @@ pub struct Profile {
     pub consortium: String,
     /// Channel capabilities.
     pub capabilities: CapabilityNames,
-    /// By name; `Readers`, `Writers` and `Admins` are required.
+    /// Policies by name. `Readers`, `Writers` and `Admins` are required.
     pub policies: Policies,
     /// The `Orderer` group.
     pub orderer: OrdererProfile,
@@ -72,15 +72,15 @@ pub struct OrdererProfile {
     pub consensus: Consensus,
     /// Channel-wide `host:port`; not allowed with capability `V3_0`.
     pub addresses: Vec<String>,
-    /// 0 selects [`BATCH_TIMEOUT`].
+    /// The batch timeout. A value of 0 selects [`BATCH_TIMEOUT`].
     pub batch_timeout: GoDuration,
     /// Fields that are 0 use their defaults; see [`batch_size`].
     pub batch_size: BatchSize,
     /// The `ChannelRestrictions` value.
     pub channels_max: u64,
-    /// Organisations that run orderers.
+    /// The orderer organisations.
     pub organizations: Vec<Organization>,
-    /// By name; `Readers`, `Writers`, `Admins` and `BlockValidation` are required.
+    /// Policies by name. `Readers`, `Writers`, `Admins` and `BlockValidation` are required.
     pub policies: Policies,
     /// Orderer capabilities.
     pub capabilities: CapabilityNames,
@@ -114,9 +114,9 @@ pub enum Consensus {
 /// The `Application` group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ApplicationProfile {
-    /// Organisations that use the channel.
+    /// The application organisations.
     pub organizations: Vec<Organization>,
-    /// By name; `Readers`, `Writers` and `Admins` are required.
+    /// Policies by name. `Readers`, `Writers` and `Admins` are required.
     pub policies: Policies,
     /// Application capabilities.
     pub capabilities: CapabilityNames,
@@ -129,9 +129,9 @@ pub struct ApplicationProfile {
 pub struct Organization {
     /// The name of its group. If two organisations share a name, the later one wins.
     pub name: String,
-    /// Its MSP; the MSP ID is inside.
+    /// The organisation's MSP config, which contains the MSP ID.
     pub msp: MspConfig,
-    /// By name; `Readers`, `Writers` and `Admins` are required.
+    /// Policies by name. `Readers`, `Writers` and `Admins` are required.
     pub policies: Policies,
     /// `host:port` of its orderers; required in orderer organisations with capability `V3_0`.
     pub endpoints: Vec<String>,
@@ -150,7 +150,7 @@ pub enum GenesisError {
         /// Name of the policy.
         policy: &'static str,
     },
-    /// Neither application nor consortiums.
+    /// The profile has neither an application section nor consortiums.
     #[error("the profile has no Application section")]
     NoApplication,
     /// Channel-wide addresses with capability `V3_0`.
@@ -165,7 +165,7 @@ pub enum GenesisError {
     /// BFT without capability `V3_0`.
     #[error("/Channel/Orderer/ConsensusType: BFT needs channel capability V3_0")]
     BftWithoutV3,
-    /// An orderer organisation without endpoint with capability `V3_0`.
+    /// An orderer organisation has no endpoints although capability `V3_0` requires them.
     #[error(
         "/Channel/Orderer/{org}: organisation {org} has no orderer endpoints, channel capability V3_0 requires them"
     )]
@@ -173,7 +173,7 @@ pub enum GenesisError {
         /// Name of the organisation.
         org: String,
     },
-    /// Raft or BFT without a member.
+    /// A Raft or BFT configuration has no consenters.
     #[error("{kind} configuration has no consenters")]
     NoConsenters {
         /// The consensus type.

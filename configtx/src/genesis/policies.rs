@@ -27,7 +27,8 @@ pub fn signature(envelope: &SignaturePolicyEnvelope) -> Policy {
     }
 }
 
-/// One signature by a member of `msp_id` with any of `roles`: the usual policy of an organisation.
+/// Returns a policy that requires one signature from a member of `msp_id` with any of `roles`. Most organisations use
+/// this form.
 pub fn any_of_roles(msp_id: &str, roles: &[MspRoleType]) -> Policy {
     let indexes = 0..i32::try_from(roles.len()).unwrap_or(i32::MAX);
     let rule = signature_policy::NOutOf {

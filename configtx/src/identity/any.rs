@@ -71,7 +71,7 @@ impl AnyIdentity {
         }
     }
 
-    /// Equal for identities that count as one signer.
+    /// Returns a key that is equal for identities that count as the same signer.
     pub(crate) fn signer_key(&self) -> (&str, &[u8]) {
         match self {
             Self::X509(identity) => identity.signer_key(),

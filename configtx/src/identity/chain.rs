@@ -43,7 +43,7 @@ pub enum ChainError {
     /// Chains exist, but none allows the usage.
     #[error("certificate {subject} or its chain does not allow the needed extended key usage")]
     Usage { subject: String },
-    /// More than one chain exists, so its issuer is ambiguous.
+    /// The certificate has more than one chain, so its issuer is ambiguous.
     #[error("certificate {subject} has {chains} chains, exactly one is needed")]
     Ambiguous { subject: String, chains: usize },
     /// A CA has name constraints, and the leaf has a host name as its common name instead of as an alternative name.
@@ -63,7 +63,7 @@ pub enum LinkFault {
     /// Not valid at the validation time.
     #[error("has expired or is not yet valid")]
     OutsideValidity,
-    /// Its name constraints exclude a name below it.
+    /// The candidate's name constraints exclude a name lower in the chain.
     #[error("has name constraints that the chain violates")]
     Name,
     /// Its path length is exceeded.
@@ -259,7 +259,7 @@ impl Search<'_> {
         }
     }
 
-    /// Returns the chain extended by `candidate`, if that issued the last certificate.
+    /// Returns the chain extended by `candidate` if `candidate` issued the last certificate.
     fn try_issuer(&mut self, chain: &Chain, candidate: &Arc<Certificate>) -> Option<Chain> {
         let child = chain.last()?;
         if child.raw_issuer() != candidate.raw_subject() || is_in_chain(candidate, chain) {
@@ -345,7 +345,8 @@ fn is_unconstrained_host(chain: &Chain) -> bool {
             .any(|authority| authority.extensions().name_constraints.is_some())
 }
 
-/// Letters, digits, `-` (not first), `_` and `:` between periods; the first label may be `*`.
+/// Returns true if each label consists of letters, digits, `-` (except as the first character), `_` and `:`. The first
+/// label may be `*`.
 fn looks_like_host(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let legal = |(position, byte): (usize, u8)| {

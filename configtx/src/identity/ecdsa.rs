@@ -146,7 +146,8 @@ impl<'a> Pair<'a> {
         )
     }
 
-    /// `r || s`, each as long as the order. `None` when one is longer.
+    /// Returns `r || s`, with each number padded to the length of the curve order. Returns `None` if either number is
+    /// too long.
     pub(crate) fn to_fixed(self, curve: Curve) -> Option<Vec<u8>> {
         let length = curve.order().len();
         let mut fixed = vec![0; 2 * length];

@@ -131,7 +131,7 @@ impl Extensions {
     }
 }
 
-/// The extensions `take` understands, by the content of their identifier.
+/// Returns true if `take` supports the extension with this DER-encoded OID.
 fn is_understood(oid: &[u8]) -> bool {
     const AUTHORITY_INFO_ACCESS: [u8; 8] = [0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x01, 0x01];
     /// Subject key id, key usage, alternative name, basic constraints, name constraints, CRL points,

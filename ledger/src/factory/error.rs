@@ -10,7 +10,7 @@ use crate::segment::FolderFault;
 use crate::segment::recover::Damage;
 use crate::store::StoreError;
 
-/// Why a data folder cannot be used.
+/// An error from opening a data folder.
 #[derive(Debug, thiserror::Error)]
 pub enum FactoryError {
     /// Another process has locked the folder.

@@ -22,7 +22,7 @@ use crate::{kept, segment};
 /// The folder name prefix of an unfinished import.
 pub const UNFINISHED_PREFIX: &str = ".import-";
 
-/// Why a chain cannot be imported.
+/// An error from importing a chain.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// The channel already has blocks.
@@ -57,8 +57,8 @@ impl LedgerFactory {
         self.begin_import_after(channel, &[])
     }
 
-    /// Creates a new channel in a pruned state, with the individual blocks `kept`, and `newest` directly after the last
-    /// of them. After a crash the channel has all of them or none.
+    /// Creates a new channel in a pruned state. The channel contains the individual blocks `kept`, followed directly by
+    /// the blocks `newest`. After a crash, the channel has either all of these blocks or none.
     ///
     /// The blocks must be verified and in ascending order, and `kept` must include those that [`BlockStore::prune`]
     /// keeps.

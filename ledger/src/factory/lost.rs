@@ -27,7 +27,8 @@ impl LedgerFactory {
         spare::read(&*folder)
     }
 
-    /// Also true for an unfinished import, a pending removal, and an unreadable folder.
+    /// Returns true if the channel has files on disk. Also returns true for an unfinished import, a pending removal,
+    /// and an unreadable folder.
     fn has_files(&self, channel: &ChannelId) -> bool {
         let unfinished = format!("{UNFINISHED_PREFIX}{channel}");
         let is_removed = matches!(self.lock_channels().get(channel), Some(Channel::HalfRemoved(_)));

@@ -201,8 +201,8 @@ impl LedgerFactory {
         &self.index_state
     }
 
-    /// The data folder itself, for other files such as join blocks in `pendingops/join`. A channel's folder
-    /// is removed with the channel, whatever is in it.
+    /// Returns the data folder, for storing other files such as join blocks in `pendingops/join`. Removing a channel
+    /// deletes the channel's folder and all of its contents.
     pub fn root(&self) -> &Arc<dyn Directory> {
         &self.root
     }
@@ -297,9 +297,9 @@ impl LedgerFactory {
         self.remove_with(channel, &|_| Ok(()))
     }
 
-    /// Like [`remove`](Self::remove); `hook` deletes other data about the channel. It is called once the
-    /// marker is durable, before any block is deleted, perhaps more than once; its error leaves the removal
-    /// pending.
+    /// Like [`remove`](Self::remove), but also calls `hook` to delete the channel's other data. The hook is called
+    /// after the marker is durable and before any block is deleted, possibly more than once. If the hook fails, the
+    /// removal stays pending.
     pub fn remove_with(&self, channel: &ChannelId, hook: RemovalHook<'_>) -> Result<(), RemoveError> {
         let before = self.claim_to_remove(channel)?;
         if let Err(error) = self.refuse_foreign(channel) {
@@ -409,7 +409,7 @@ impl LedgerFactory {
 }
 
 impl Drop for LedgerFactory {
-    /// If this fails, the next start reads some blocks again.
+    /// Flushes the index. If the flush fails, the next start rereads some blocks.
     fn drop(&mut self) {
         let _ = self.index.flush();
     }

@@ -11,7 +11,7 @@ const MARKER_SUFFIX: &str = ".remove";
 /// Maximum nesting depth in a removed channel's folder. Ordain creates no subfolders there.
 const FOLDER_DEPTH_MAX: usize = 8;
 
-/// Removes the folder `name` in `parent`, if there is one; durable when it returns.
+/// Durably removes the folder `name` from `parent`, if the folder exists.
 pub(super) fn remove_folder(parent: &Arc<dyn Directory>, name: &str) -> io::Result<()> {
     if !has_entry(&**parent, name)? {
         return Ok(());

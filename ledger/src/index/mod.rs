@@ -53,7 +53,7 @@ pub trait Index: Send + Sync {
     /// The last block up to `number` that has an entry.
     fn nearest(&self, channel: &ChannelId, number: BlockNumber) -> Result<Option<Entry>, IndexError>;
 
-    /// Adds durable blocks from `first` on, and replaces older entries of them.
+    /// Adds the locations of the durable blocks starting at `first`, replacing any existing entries for those blocks.
     ///
     /// Only some entries are kept: one block in every [`STRIDE_BLOCKS`], the last block of each segment file, and the
     /// newest block.

@@ -56,8 +56,8 @@ impl RecoveryScan<'_> {
         }
     }
 
-    /// Resumes with block `number` at `offset`. The skipped blocks are passed to `found` with the location of the first
-    /// of them, so that reading one reports the fault there.
+    /// Resumes with block `number` at `offset`. Each skipped block is passed to `found` with the location of the first
+    /// skipped block, so that reading any of them reports the fault at that location.
     pub(super) fn skip_to(
         &mut self,
         number: BlockNumber,

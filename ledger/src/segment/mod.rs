@@ -129,7 +129,7 @@ fn classify(name: &str) -> FileKind {
     }
 }
 
-/// Why a channel's folder cannot be used at all. Nothing in it was changed.
+/// An error that makes a channel's folder unusable. The folder was not modified.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderFault {
     /// The folder contains Fabric's block files.
@@ -151,7 +151,7 @@ pub enum FolderFault {
 pub(crate) struct Listing {
     /// The chain is pruned up to this block.
     pub(crate) first: BlockNumber,
-    /// The first blocks of the segment files from there on, ascending.
+    /// The first block of each segment file at or after `first`, in ascending order.
     pub(crate) segments: Vec<BlockNumber>,
     /// Individual blocks kept before `first`.
     pub(crate) kept: BTreeSet<BlockNumber>,

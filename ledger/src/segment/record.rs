@@ -78,7 +78,7 @@ pub enum RecordFault {
 }
 
 impl Head {
-    /// The head for a block. None when the block is longer than [`BLOCK_BYTES_MAX`].
+    /// Builds the head for a block. Returns `None` if the block is longer than [`BLOCK_BYTES_MAX`].
     pub(crate) fn of(number: BlockNumber, durable: Height, block: &[u8]) -> Option<Self> {
         if block.len() > BLOCK_BYTES_MAX {
             return None;

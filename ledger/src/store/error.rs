@@ -8,7 +8,7 @@ use protos::BlockNumber;
 use crate::segment::FolderFault;
 use crate::segment::recover::{Damage, RecoverError};
 
-/// Why a channel's chain could not be opened. Other channels are not affected.
+/// An error from opening a channel's chain. Other channels are not affected.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The folder cannot be used.
@@ -30,7 +30,7 @@ impl From<RecoverError> for StoreError {
     }
 }
 
-/// Why a block was not appended.
+/// An error from appending a block.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// The block does not have the next number. Nothing was written.
@@ -91,5 +91,5 @@ impl WriteError {
     }
 }
 
-/// Why appended blocks could not be made durable.
+/// An error from syncing appended blocks.
 pub type SyncError = WriteError;

@@ -200,7 +200,8 @@ impl BlockStore {
         BlockReader::new(Arc::clone(&self.shared))
     }
 
-    /// Keeps a second copy of `block`, which readers get if the first one is damaged. There is one such block at a time.
+    /// Stores a spare copy of `block`, which readers receive if the original is corrupt. Only one block has a spare
+    /// copy at a time.
     ///
     /// # Errors
     /// Fails on an I/O error or a full disk. The copy is not needed as long as the block itself is readable.
@@ -285,8 +286,8 @@ impl BlockStore {
     }
 }
 
-/// Finishes an interrupted pruning. A pruned chain always has a segment file. Without one it has lost its newest
-/// blocks, and must not resume from an old block.
+/// Finishes an interrupted pruning. A pruned chain always has a segment file. If there is none, the chain has lost its
+/// newest blocks and must not resume from an old block.
 fn check_pruned(folder: &dyn Directory, listing: &Listing) -> Result<(), StoreError> {
     if listing.first > BlockNumber::GENESIS && listing.segments.is_empty() {
         return Err(StoreError::Damaged(Damage {

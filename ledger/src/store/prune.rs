@@ -14,7 +14,7 @@ use crate::kept;
 use crate::reader::{BlockReader, ReadError};
 use crate::segment::file_name;
 
-/// Why blocks were not pruned. All of them can still be read.
+/// An error from pruning. All blocks remain readable.
 #[derive(Debug, thiserror::Error)]
 pub enum PruneError {
     #[error("no non-empty segment file starts at block {0}")]

@@ -34,7 +34,7 @@ pub struct Corked<S> {
     has_written: bool,
 }
 
-/// Whether the tasks that were ready have run.
+/// Records whether the tasks that were ready have run.
 #[derive(Debug, Default)]
 struct YieldWaker {
     is_woken: AtomicBool,

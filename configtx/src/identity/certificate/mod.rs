@@ -211,7 +211,7 @@ impl Certificate {
         self.extensions.subject_names.as_ref().map(|(raw, _)| &**raw)
     }
 
-    /// Unix seconds.
+    /// Returns the start and end of the validity period in Unix seconds.
     pub(crate) fn validity(&self) -> (i64, i64) {
         (self.not_before, self.not_after)
     }
@@ -360,7 +360,7 @@ fn text(value: &Any<'_>) -> Option<String> {
         Tag::PrintableString => ascii(is_printable),
         Tag::NumericString => ascii(|byte| byte.is_ascii_digit() || byte == b' '),
         Tag::Ia5String => ascii(|byte| byte.is_ascii()),
-        // Close to Latin-1, whose code points are its bytes.
+        // T.61 is treated as Latin-1, in which each byte is a code point.
         Tag::T61String => ascii(|_| true),
         Tag::BmpString => utf16(value.data),
         _ => None,

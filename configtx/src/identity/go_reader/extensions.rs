@@ -212,7 +212,8 @@ fn each<'a>(mut list: Reader<'a>, mut read: impl FnMut(&mut Reader<'a>) -> Optio
     Some(())
 }
 
-/// Reads a number under this tag, if there is one: not negative, in shortest form, of at most seven bytes.
+/// Reads an optional integer with this tag. The integer must be non-negative, minimally encoded and at most seven bytes
+/// long.
 fn optional_number(reader: &mut Reader<'_>, tag: u8) -> Option<()> {
     let is_read = match reader.read_optional(tag) {
         None => true,

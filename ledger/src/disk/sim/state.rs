@@ -116,7 +116,7 @@ impl State {
         self.files.values().map(|file| file.content.len() as u64).sum()
     }
 
-    /// Refuses handles from before the last crash, and everything once the calls are used up.
+    /// Rejects handles from before the last crash, and rejects all calls once the call limit is reached.
     pub(super) fn check_running(&self, boot: u64) -> io::Result<()> {
         if boot != self.boot || self.calls_left == Some(0) {
             return Err(io::Error::other("the simulated machine is down"));

@@ -1,6 +1,6 @@
 use super::*;
 
-/// The content of file `f`, if it is there.
+/// Returns the content of file `f`, or `None` if the file does not exist.
 fn survivor(disk: &SimDisk) -> Option<Vec<u8>> {
     let file = disk.root().open("f").ok()?;
     let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];

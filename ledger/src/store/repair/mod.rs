@@ -27,7 +27,7 @@ const UNFINISHED: &str = "repair.tmp";
 /// An error from a repair. The chain is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    /// There is no such block yet, or it is pruned.
+    /// The block does not exist yet, or has been pruned.
     #[error("block {0} is not in any segment file")]
     NoSuchBlock(BlockNumber),
     /// The block is not the next missing one.
@@ -60,7 +60,7 @@ pub struct SegmentRepair {
     segment: BlockNumber,
     /// The first block of the next file.
     end: BlockNumber,
-    /// The old file with its length; none if it is gone.
+    /// The old file and its length, or `None` if the file is missing.
     old: Option<(Arc<dyn File>, u64)>,
     /// The read offset in the old file.
     offset: u64,

@@ -69,7 +69,7 @@ fn originals(store: &BlockStore, blocks: &[SealedBlock]) -> Vec<u64> {
     same
 }
 
-/// The file with block `number`, and where its record begins.
+/// Returns the file that contains block `number`, and the offset of the block's record.
 fn record_location(store: &BlockStore, number: u64) -> (PathBuf, u64) {
     let number = BlockNumber(number);
     let start = store.shared.locator.find(number);
@@ -100,7 +100,7 @@ fn any_damaged_block_is_replaced_by_the_longer_one_of_another_and_the_rest_stays
                 [(number, number + 1)]
             );
             if number < 19 {
-                // The newest one is in memory.
+                // The newest block is cached in memory.
                 assert_eq!(originals(&store, &blocks), without(&[number], 20));
             }
             drop(store);

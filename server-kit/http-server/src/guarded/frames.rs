@@ -1,4 +1,4 @@
-//! Parses the frame headers of one direction of an HTTP/2 connection. Pure.
+//! Parses the frame headers of one direction of an HTTP/2 connection. Performs no I/O.
 
 /// The connection preface of a client.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -53,8 +53,8 @@ pub struct Http2 {
     pub client_limits: ClientLimits,
 }
 
-/// Serves connections until `stop`, and then lets running calls finish for a short time. Each connection is a task of
-/// `connections`. The listener is closed when this returns.
+/// Serves connections until `stop` is cancelled, and then gives running calls a short time to finish. Each connection
+/// runs as a task in `connections`. The listener is closed when this function returns.
 pub async fn serve(
     mut incoming: Incoming,
     http2: Http2,

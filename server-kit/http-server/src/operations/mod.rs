@@ -225,7 +225,7 @@ impl Operations {
         &self.acceptor
     }
 
-    /// Stops the listener, and waits for a short time.
+    /// Stops the listener and waits briefly for its thread to exit.
     pub fn stop(self) {
         self.stop.cancel();
         // The channel is closed when the thread ends.
