@@ -28,7 +28,7 @@ pub(super) struct Args {
     /// The block file, or the number of a block if no file has that name.
     #[arg(value_name = "FILE|NUMBER")]
     file: PathBuf,
-    /// Show content that does not decode as base64 instead of failing.
+    /// Show undecodable content as base64 instead of failing.
     #[arg(long)]
     lenient: bool,
     #[command(flatten)]

@@ -60,9 +60,9 @@ pub(super) struct Args {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum AcknowledgeArg {
-    /// As soon as the node has accepted it for ordering.
+    /// As soon as the node has accepted the envelope for ordering.
     Accepted,
-    /// When it is in a durable block.
+    /// When the envelope is in a durable block.
     Committed,
 }
 
@@ -139,8 +139,8 @@ impl Args {
 }
 
 /// Opens a stream to the first reachable node, or to all nodes on a BFT channel. Also returns the remote name and the
-/// envelope type: peers close their event streams at an endorser transaction that is not theirs, but BFT orders no
-/// other type.
+/// envelope type. The type depends on the channel: peers close their event streams when they read an endorser
+/// transaction that no peer created, but BFT channels order only that type.
 async fn open(
     file: &ConnectionFile,
     options: BroadcastOptions,
@@ -278,8 +278,8 @@ impl Receiver {
             let message =
                 format!("no response from {from} within {time_max:?}; envelopes in flight: {count}");
             return Err(Failure::new(message).hint(
-                "they may or may not be ordered: search for their ids with ordain find before sending them \
-                 again; ordain status shows whether the nodes are healthy",
+                "these envelopes may or may not be ordered: search for their ids with ordain find before \
+                 sending them again; ordain status shows whether the nodes are healthy",
             ));
         }
         if late >= NOTICE_DELAY && !self.is_reported {

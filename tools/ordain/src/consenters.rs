@@ -93,8 +93,8 @@ pub(crate) async fn ask_admin_listeners(file: &ConnectionFile) -> RunningNodes {
 pub(crate) fn refusal(error: &UpdateError) -> Failure {
     Failure::new(error).hint(match error {
         UpdateError::Host(_) => {
-            "give the address that they will use, or have a certificate issued for it; ordain network add-node does both for a \
-             new node"
+            "specify the address that the other consenters will use, or have a certificate issued for that \
+             address; ordain network add-node does both for a new node"
         }
         UpdateError::BlockValidation => "recreate the update with ordain config diff, which derives the policy",
         UpdateError::Address { .. } => {

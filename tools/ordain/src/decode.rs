@@ -27,7 +27,7 @@ pub(super) struct Args {
     /// List the names of all types instead.
     #[arg(long)]
     list: bool,
-    /// Show content that does not decode as base64 instead of failing.
+    /// Show undecodable content as base64 instead of failing.
     #[arg(long)]
     lenient: bool,
     #[command(flatten)]
@@ -54,7 +54,7 @@ pub(super) fn decoded(type_name: &str, bytes: &[u8], lenient: bool) -> Result<St
         let lenient_does = !lenient && json::decode(type_name, bytes, options(true)).is_ok();
         let failure = Failure::from(error);
         if lenient_does {
-            return failure.hint("give --lenient to show such content as base64");
+            return failure.hint("pass --lenient to show such content as base64");
         }
         failure
     })

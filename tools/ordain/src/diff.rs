@@ -62,6 +62,6 @@ fn config(path: &Path) -> Result<Config, Failure> {
         .and_then(|()| Config::decode(&content[..]))
         .map_err(|error| {
             Failure::new(format!("{}: not a common.Config: {error}", path.display()))
-                .hint("ordain encode common.Config converts JSON to one")
+                .hint("ordain encode common.Config converts a JSON config to this format")
         })
 }

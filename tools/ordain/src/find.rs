@@ -71,7 +71,8 @@ impl Args {
     }
 }
 
-/// Checks a hit against the verified block if the channel is of type BFT: the index has the blocks of one node, unverified.
+/// On a BFT channel, checks a search result against the verified block, because the index is built from the unverified
+/// blocks of a single node.
 async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Result<(), Failure> {
     let client = lenient_client(file)?;
     let Some(mut blocks) = client.bft_blocks(place.block).await? else {

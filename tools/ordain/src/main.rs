@@ -165,8 +165,8 @@ fn run(command: Command) -> Result<(), Failure> {
     }
 }
 
-/// Does not wait for the thread that reads standard input, which cannot be interrupted, nor for those that sign
-/// envelopes.
+/// Runs `work`, then shuts down the runtime without waiting for the signing threads or for the thread that reads
+/// standard input, which cannot be interrupted.
 fn finish(
     runtime: tokio::runtime::Runtime,
     work: impl Future<Output = Result<(), Failure>>,

@@ -72,7 +72,7 @@ impl Args {
 async fn log_level(node: &NodeAccess, spec: Option<&str>) -> Result<String, Failure> {
     let operations = node.operations.as_ref().ok_or_else(|| {
         Failure::usage(format!("no operations listener of {} is known", node.name))
-            .hint("give it with --operations, or as operations in the connection file")
+            .hint("specify the listener with --operations, or as operations in the connection file")
     })?;
     if let Some(spec) = spec {
         operations.set_log_spec(spec).await?;

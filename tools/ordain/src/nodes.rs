@@ -55,8 +55,8 @@ impl Nodes {
         status
     }
 
-    /// The command that joins the nodes to the connection file's channel; empty without one. `options` are the flags
-    /// that name the file.
+    /// Returns the command that joins the nodes to the connection file's channel, or an empty string if there is no
+    /// connection file. `options` are the flags that specify the file.
     pub(super) fn join_command(&self, options: &str) -> String {
         let Some(file) = &self.file else {
             return String::new();
@@ -120,8 +120,8 @@ fn listed(
     let count = operations.len().max(admins.len());
     if count == 0 {
         return Err(Failure::usage("no node specified").hint(
-            "give a connection file with -c, or listeners of nodes with --operations and --admin; the orderer \
-             logs the address of its operations listener",
+            "specify a connection file with -c, or listeners of nodes with --operations and --admin; the \
+             orderer logs the address of its operations listener",
         ));
     }
     (0..count)

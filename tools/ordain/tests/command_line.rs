@@ -70,7 +70,7 @@ fn bft_consenters_can_be_named_one_by_one() {
     let incomplete = ordain(folder.path(), &genesis);
     assert_eq!(incomplete.status.code(), Some(2));
     let text = stderr(&incomplete);
-    assert!(text.contains("next: give --identity h:1=MSPID:FILE"), "{text}");
+    assert!(text.contains("next: pass --identity h:1=MSPID:FILE"), "{text}");
     let identity = format!("--identity h:1=O:{node}/msp/signcerts/orderer0.ord.test-cert.pem");
     succeed(folder.path(), &format!("{genesis} {identity}"));
     let bundle = bundle(&folder.path().join("mych.block"));
@@ -151,7 +151,7 @@ fn genesis_warns_of_addresses_that_the_network_lacks() {
     let made = ordain(folder.path(), "genesis --channel second --crypto net/crypto");
     let warnings = stderr(&made);
     assert!(
-        warnings.contains("give --node orderer3.example.com=HOST:PORT"),
+        warnings.contains("pass --node orderer3.example.com=HOST:PORT"),
         "{warnings}"
     );
 }
@@ -264,7 +264,7 @@ fn mismatched_key_is_reported_with_hint() {
     let text = stderr(&output);
     let told = format!(
         "error: {one}/client.crt: client certificate and key are unusable: the key does not match the certificate\n  \
-         next: give a matching certificate and key\n"
+         next: specify a matching certificate and key\n"
     );
     assert_eq!(text, told);
 }

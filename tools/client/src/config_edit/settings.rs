@@ -14,11 +14,11 @@ use super::group::Group;
 /// The group whose capabilities are set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CapabilityGroup {
-    /// Required of all nodes and peers of the channel.
+    /// Capabilities required of all nodes and peers of the channel.
     Channel,
-    /// Required of its orderers.
+    /// Capabilities required of the channel's orderers.
     Orderer,
-    /// Required of its peers.
+    /// Capabilities required of the channel's peers.
     Application,
 }
 

@@ -151,8 +151,8 @@ impl UpdateEnvelope {
         Ok(())
     }
 
-    /// The envelope, signed by `sender`, for files and for submitting. This signature is for the channel's writers
-    /// policy, and does not count for the update itself.
+    /// Returns the envelope, signed by `sender`, ready to be saved or submitted. The envelope signature satisfies the
+    /// channel's writers policy, but does not count as a signature of the update itself.
     pub fn seal(&self, sender: &SigningIdentity, nonce: Nonce, now: SystemTime) -> Bytes {
         sender.until_signed(|| self.try_seal(sender, nonce, now))
     }
@@ -173,7 +173,7 @@ impl UpdateEnvelope {
         Ok(envelope.encode_to_vec().into())
     }
 
-    /// The envelope without a signature of its own, for the first signer.
+    /// Returns an unsigned envelope to pass to the first signer.
     pub fn unsigned(&self) -> Bytes {
         let envelope = Envelope {
             payload: self

@@ -89,7 +89,7 @@ pub async fn newest_config(
     })
 }
 
-/// Works even while consensus reports an error, when the config is most needed.
+/// Fetches one block. Works even while consensus reports an error, which is when the config is most needed.
 async fn one(
     connection: &Connection,
     signer: &EnvelopeSigner,

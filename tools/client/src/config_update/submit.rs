@@ -103,7 +103,8 @@ pub async fn wait_until_ordered(
     in_time.unwrap_or(Err(WaitError::Timeout { time_max }))
 }
 
-/// Whether `sealed` has `update`. Fails if it has another update that makes this one invalid.
+/// Checks whether the block `sealed` contains `update`. Fails if the block contains another update that invalidates
+/// `update`.
 fn find_update(sealed: &SealedBlock, update: &UpdateEnvelope) -> Result<Option<OrderedUpdate>, WaitError> {
     let number = sealed.number();
     let decoded = sealed.decode()?;
@@ -118,7 +119,7 @@ fn find_update(sealed: &SealedBlock, update: &UpdateEnvelope) -> Result<Option<O
     refuse_if_stale(number, &decoded, update).map(|()| None)
 }
 
-/// Compares the update alone: another client may have submitted it with more signatures.
+/// Compares only the update, because another client may have submitted the same update with more signatures.
 fn is_same_update(last: &Envelope, update: &UpdateEnvelope) -> bool {
     let opened = Opened::open(last.encode_to_vec().into());
     let content = opened

@@ -60,7 +60,7 @@ pub struct ConfigtxFile {
 pub struct DescribedOrganization {
     /// The organisation's config group.
     pub group: ConfigGroup,
-    /// Whether it runs orderers or uses channels.
+    /// Whether this is an orderer organisation or an application organisation.
     pub kind: Organisation,
     /// Warnings about its files, one line each.
     pub warnings: Vec<String>,
@@ -171,7 +171,7 @@ impl ConfigtxFile {
     }
 }
 
-/// An organisation described by configtxgen.
+/// Returns the empty group of an organisation marked `SkipAsForeign`.
 fn foreign_group() -> ConfigGroup {
     ConfigGroup {
         mod_policy: keys::ADMINS.to_owned(),

@@ -204,7 +204,7 @@ pub(super) fn known_keys<'a>(
         if let Some(first) = found.insert(key, value) {
             let line = first.at.line;
             return Err(at.wrong(format!(
-                "duplicate key, first used on line {line} in another spelling"
+                "duplicate key, first used on line {line} with different capitalisation"
             )));
         }
     }

@@ -1,7 +1,7 @@
 //! The sections of configtx.yaml with their keys and types (`docs/spec/tools.md` §2.3).
 //!
-//! A key that is missing, null, 0 or an empty string has the default in its comment; [`configtx::genesis`] sets most
-//! of them. A `u32` may have a unit of size, a `u64` may not.
+//! A key that is missing, null, 0 or an empty string takes the default given in its comment; [`configtx::genesis`] sets
+//! most of the defaults. A `u32` value may have a size unit, but a `u64` value may not.
 
 use configtx::duration::GoDuration;
 
@@ -147,7 +147,7 @@ section! {
         organizations: Vec<Organization> = "Organizations",
         policies: Names<Policy> = "Policies",
         capabilities: Names<bool> = "Capabilities",
-        /// Resource to policy.
+        /// Maps each resource to its policy.
         acls: Names<Text> = "ACLs",
     }
 }

@@ -3,7 +3,7 @@
 use super::scalar::Scalar;
 use crate::yaml::{Entry, Node, Value};
 
-/// Looks up an environment variable. An empty one counts as missing.
+/// Looks up an environment variable. An empty variable is treated as unset.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The position of a value.

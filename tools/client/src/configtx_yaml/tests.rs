@@ -80,7 +80,7 @@ fn keys_are_case_insensitive_but_names_are_not() {
     assert_eq!(orderer.capabilities, Some(BTreeSet::from(["v2_0".to_owned()])));
     assert_eq!(
         refused(&solo("MaxChannels: 1\n      maxChannels: 2"), &[]),
-        "configtx.yaml:10: Profiles.P.Orderer.maxChannels: duplicate key, first used on line 9 in another spelling"
+        "configtx.yaml:10: Profiles.P.Orderer.maxChannels: duplicate key, first used on line 9 with different capitalisation"
     );
     let error = read(&solo(""), &[]).unwrap().profile("p").unwrap_err();
     assert_eq!(error.to_string(), "configtx.yaml has no profile p; it has P");

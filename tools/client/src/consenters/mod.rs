@@ -96,7 +96,8 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<S
     Ok(warnings)
 }
 
-/// Checks the host names in the entry's TLS server certificate. An unreadable certificate is a fault of the entry instead.
+/// Checks the host names in the entry's TLS server certificate. An unreadable certificate is not reported here, but by
+/// the validation of the entry.
 pub fn check_host(entry: &Consenter) -> Result<(), WrongHost> {
     let Ok(certificate) = Certificate::from_pem(&entry.server_tls_cert) else {
         return Ok(());

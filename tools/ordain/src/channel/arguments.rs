@@ -16,7 +16,7 @@ pub(super) struct ChannelArgs {
     /// Name of the channel.
     #[arg(value_parser = |text: &str| ChannelId::parse(text))]
     channel: Option<ChannelId>,
-    /// Name of the channel, instead of the argument.
+    /// Name of the channel, as an alternative to the CHANNEL argument.
     #[arg(
         long = "channel",
         alias = "channelID",
@@ -69,7 +69,7 @@ impl AdminArgs {
         })
     }
 
-    /// The connection file for safety checks: the default one counts even if `--admin` names a node.
+    /// Returns the connection file for safety checks. The default file is used even if `--admin` specifies a node.
     pub(super) fn known_nodes(&self) -> Option<ConnectionFile> {
         connection_file(self.connection.as_deref(), &[]).ok().flatten()
     }
@@ -168,8 +168,8 @@ impl AdminArgs {
         Err(unreachable(errors))
     }
 
-    /// The chosen node, or the first of the connection file, reachable or not: for commands that concern a single
-    /// node.
+    /// Returns the chosen node, or the first node in the connection file, whether or not it is reachable. Used by
+    /// commands that act on a single node.
     pub(super) async fn first(self) -> Result<AdminClient, Failure> {
         let first = self.clients().await?.into_iter().next();
         first.ok_or_else(|| Failure::usage("no node specified"))

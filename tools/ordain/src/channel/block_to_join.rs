@@ -1,7 +1,8 @@
 //! Chooses the block that `ordain channel join` sends.
 //!
-//! A node fetches blocks from the addresses in the block that it joins with. If the consenters of a Raft channel have
-//! changed since, it may find none of them; and if that block lists only the node itself, it starts a second chain.
+//! A node fetches blocks from the addresses in its join block. If the consenters of a Raft channel have changed since
+//! that block, the node may not find any of them. If the block lists only the node itself, the node starts a second
+//! chain.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -93,7 +94,7 @@ async fn admins(file: ConnectionFile) -> Option<Vec<AdminClient>> {
     ConnectionFile { admin_tls, ..file }.admins().ok()
 }
 
-/// The node's newest config block, if its chain has `given` before that block.
+/// Returns the node's newest config block, if the node's chain contains `given` at an earlier position.
 async fn newer_config(node: AdminClient, channel: ChannelId, given: SealedBlock) -> Option<NewestConfig> {
     let newest = node.block(&channel, BlockChoice::Config).await.ok();
     let newest = newest.filter(|newest| newest.number() > given.number())?;
@@ -122,7 +123,8 @@ fn raft_consenters(block: &SealedBlock) -> Option<(ChannelId, Addresses)> {
     Some((config.channel_id().clone(), addresses.collect()))
 }
 
-/// Whether there are new consenters, and at most one known consenter remains: that may be the joining node.
+/// Whether there are new consenters and at most one known consenter remains. The remaining consenter may be the joining
+/// node itself.
 fn is_outdated(known: &Addresses, current: &Addresses) -> bool {
     !current.is_subset(known) && current.intersection(known).count() <= 1
 }

@@ -56,9 +56,9 @@ pub(super) struct Args {
 struct Node {
     address: String,
     admin: AdminClient,
-    /// Whether it is a consenter of the existing channel.
+    /// Whether the node is a consenter of the existing channel.
     is_consenter: bool,
-    /// Whether it has a channel with the new name.
+    /// Whether the node already has a channel with the new name.
     has_joined: bool,
 }
 
@@ -67,7 +67,7 @@ impl Args {
         let channel = self.channel.id()?;
         let file = connection_file(self.connection.as_deref(), &[])?.ok_or_else(|| {
             Failure::usage("no connection file specified")
-                .hint("run the command in the network's folder, or give -c FILE")
+                .hint("run the command in the network's folder, or pass -c FILE")
         })?;
         let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
         let nodes = survey(&file, &source, &channel).await?;
@@ -152,7 +152,7 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
     let Some(first) = blocks.first() else {
         return Err(
             Failure::new(format!("no node of the connection file orders channel {source}"))
-                .hint("join it first with ordain channel join, or name another channel with --from"),
+                .hint("join it first with ordain channel join, or specify another channel with --from"),
         );
     };
     if differ(&blocks) {
@@ -164,7 +164,7 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
     let config = verified_config(first)?;
     if config.orderer().consensus_type.state == ConsensusState::Maintenance {
         return Err(Failure::new(format!("channel {source} is in maintenance mode"))
-            .hint("disable it with ordain config maintenance off, or name another channel with --from"));
+            .hint("disable maintenance mode with ordain config maintenance off, or specify another channel with --from"));
     }
     Ok(config)
 }

@@ -35,7 +35,7 @@ pub(super) struct Args {
     /// newest, oldest, config (the newest config block), or a number.
     #[arg(value_name = "BLOCK")]
     second: Option<String>,
-    /// Name of the channel, instead of the argument.
+    /// Name of the channel, as an alternative to the CHANNEL argument.
     #[arg(long, alias = "channelID", value_name = "NAME", conflicts_with = "second")]
     channel: Option<String>,
     /// The block, in osnadmin's syntax.
@@ -84,7 +84,8 @@ struct SavedBlock {
     bytes: usize,
 }
 
-/// Fetches a block from the first node that orders the channel, or else from the one with the most blocks that serves it.
+/// Fetches a block from the first node that orders the channel. If there is no such node, uses the node with the
+/// longest chain that serves the block.
 async fn from_any(
     nodes: Vec<AdminClient>,
     channel: &ChannelId,
@@ -126,7 +127,7 @@ async fn from_any(
     Err(unreachable(errors))
 }
 
-/// Writes a block. Also prints which one it was, unless the block itself goes to standard output.
+/// Writes a block. Also prints the block number, unless the block itself is written to standard output.
 fn write(fetched: &SealedBlock, file: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let Some(path) = file else {
         if std::io::stdout().is_terminal() {

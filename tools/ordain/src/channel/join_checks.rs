@@ -97,7 +97,8 @@ fn check_identities(config: &Bundle) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Only for a new channel: the nodes of an existing one may have rotated their keys since its genesis block.
+/// Checks the consenters' keys against the running nodes. Applies only to a new channel, because the nodes of an
+/// existing channel may have rotated their keys since the genesis block.
 async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failure> {
     let nodes = consenters::ask_admin_listeners(file).await;
     warn_of_other_addresses(config, file, &nodes);

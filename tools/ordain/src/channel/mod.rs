@@ -214,7 +214,7 @@ struct RemovalResult<'a> {
 async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let client = admin.first().await?;
-    prompt::require_terminal(yes, "remove it", "give --yes to remove it without confirmation")?;
+    prompt::require_terminal(yes, "remove it", "pass --yes to remove it without confirmation")?;
     if !yes {
         let info = answer(&client, client.info(channel)).await;
         let newest = info.ok().and_then(|info| info.height.checked_sub(1));

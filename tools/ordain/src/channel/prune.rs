@@ -148,7 +148,7 @@ fn summary(report: &PruneReport, request: PruneRequest) -> String {
 fn consequence(report: &PruneReport, request: PruneRequest) -> Option<String> {
     let newcomers = "new peers, Fabric's orderers, agents and backups";
     (report.from < report.first_block).then(|| match &report.copy {
-        Some(copy) => format!("they are then served from {copy}: {newcomers} need that, or a complete node"),
+        Some(copy) => format!("the pruned blocks are then served from {copy}: {newcomers} need that copy or a complete node"),
         None if request.last_copy => format!("no other copy is known: without one, {newcomers} cannot read the channel from the genesis block"),
         None => format!("the node has no archive and no other orderer serves them, so this needs --last-copy; {newcomers} could not read the channel from its start"),
     })

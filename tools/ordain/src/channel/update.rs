@@ -48,8 +48,8 @@ pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result
     Ok(envelope)
 }
 
-/// Checks first that the node has the channel: an update for an unknown channel makes a Fabric node unusable
-/// (`docs/spec/behaviour.md` §8).
+/// Submits the update after checking that the node has the channel, because an update for an unknown channel makes a
+/// Fabric node unusable (`docs/spec/behaviour.md` §8).
 pub(super) async fn submit(
     client: &AdminClient,
     channel: &ChannelId,

@@ -24,11 +24,11 @@ use super::{file, task};
   ordain config diff edited.json -c connection.json --output update.pb
   ordain config diff old.json new.json --channel mychannel")]
 pub(super) struct Args {
-    /// The new config; with a second file, the old one.
+    /// The new config, or the old config if a second file is specified.
     file: PathBuf,
     /// The new config, if the old one is in a file as well.
     new: Option<PathBuf>,
-    /// Write the update to this file, unsigned: for ordain config sign.
+    /// Write the unsigned update to this file, to be signed with ordain config sign.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]

@@ -20,7 +20,7 @@ use super::show::ShowArgs;
 pub(super) struct Args {
     /// The update.
     file: PathBuf,
-    /// Config to compare it with (JSON, protobuf or config block) instead of the current one.
+    /// Config to compare the update with (JSON, protobuf or config block) instead of the current one.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]

@@ -151,8 +151,8 @@ enum Action {
     Rotate(rotate::Args),
     /// Replace the TLS certificates of a consenter in one channel.
     ///
-    /// Submit the update first, and restart the node with the new certificate when it is ordered. ordain config rotate does it for
-    /// all channels of a node, without a restart.
+    /// Submit the update first, and restart the node with the new certificate once the update is committed. ordain
+    /// config rotate performs the rotation for all channels of a node, without a restart.
     #[command(after_long_help = "Example:
   ordain config rotate-consenter-cert orderer0.example.com:7050 --tls-cert new/server.crt \\
       -c connection.json --sign-as admin/msp")]
@@ -177,8 +177,8 @@ enum Action {
     SetAcl(Task<edits::SetAcl>),
     /// Switch maintenance mode on or off: only config updates by orderer organisations are accepted while it is on.
     ///
-    /// In maintenance mode, only orderer organisations can read the channel. The command connects as the nodes' administrator if the
-    /// connection file refers to one; otherwise give --msp and --msp-id.
+    /// In maintenance mode, only orderer organisations can read the channel. The command connects as the nodes'
+    /// administrator if the connection file refers to one; otherwise pass --msp and --msp-id.
     #[command(after_long_help = "Example:
   ordain config maintenance on -c connection.json")]
     Maintenance(Task<edits::Maintenance>),

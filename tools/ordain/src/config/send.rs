@@ -45,7 +45,7 @@ pub(super) fn confirm(wants: &str) -> Result<(), Failure> {
 
 /// Fails early if confirmation will be needed but there is no terminal.
 pub(super) fn require_confirmation(yes: bool) -> Result<(), Failure> {
-    let instead = "give --yes to submit without confirmation, --output FILE to let others sign first, or --dry-run to see the change";
+    let instead = "pass --yes to submit without confirmation, --output FILE to let others sign first, or --dry-run to see the change";
     prompt::require_terminal(yes, "submit", instead)
 }
 
@@ -201,14 +201,14 @@ fn advice(status: i32, info: &str) -> &'static str {
         400 if info.contains("invalid consenter mapping") => CORRECT_IT,
         503 if info.contains(REFUSED_BY_CONSENSUS) => CORRECT_IT,
         400 if info.contains("certificate") => {
-            "a certificate in the update is at fault, not a signature. A consenter's certificate must be \
-             valid and issued by a TLS CA in an orderer organisation's MSP; add a CA with ordain config \
-             set-org-msp"
+            "a certificate in the update caused the rejection, not a signature. A consenter's certificate \
+             must be valid and issued by a TLS CA in an orderer organisation's MSP; add a CA with ordain \
+             config set-org-msp"
         }
         400 if is_above_absolute_max(info) => ABOVE_ABSOLUTE_MAX,
         403 => {
             "the connection's identity must satisfy the channel's writers policy, and in maintenance mode \
-             the orderers' writers policy: use a connection file with such an identity"
+             the orderers' writers policy: use a connection file whose identity satisfies these policies"
         }
         503 => {
             "the update was not ordered: submit it again in a moment; ordain status shows whether the channel is ready"

@@ -74,8 +74,8 @@ impl Login {
         Ok(Self::new(arguments.resolve()?, names_identity))
     }
 
-    /// Switches to the nodes' administrator, if the file has one. Only orderer organisations can read a channel in maintenance
-    /// mode, and only they are members of all channels of a node.
+    /// Switches to the nodes' administrator, if the file has one. Only orderer organisations can read a channel in
+    /// maintenance mode, and only orderer organisations are members of all channels of a node.
     pub(super) fn into_orderer(mut self) -> Self {
         let admin = self
             .origin

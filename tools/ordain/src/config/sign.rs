@@ -51,7 +51,7 @@ impl Args {
     }
 }
 
-/// Returns the identity for the envelope around the update.
+/// Signs the update, and returns the identity that signs the enclosing envelope.
 async fn sign(
     update: &mut UpdateEnvelope,
     named: &[SignAs],
@@ -66,7 +66,7 @@ async fn sign(
     last.ok_or_else(|| Failure::usage("no signing identity specified"))
 }
 
-/// Works without a node too, but then signs only with the identity of the connection file.
+/// Signs with the default identities. If no node is reachable, signs only with the identity in the connection file.
 async fn sign_by_default(
     update: &mut UpdateEnvelope,
     mut login: Login,
@@ -80,7 +80,7 @@ async fn sign_by_default(
     match async { Session::log_in(login).await?.config().await }.await {
         Ok(current) => signers::add_administrators(update, &origin, &current.bundle)?,
         Err(failure) => output::warn(&[format!(
-            "cannot check whether an administrator must sign, so give --sign-as if needed: {failure}"
+            "cannot check whether an administrator must sign, so pass --sign-as if needed: {failure}"
         )]),
     }
     Ok(own)

@@ -54,7 +54,7 @@ fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity
     let Some(bundle) = channel else {
         return Err(
             Failure::usage(format!("the MSP id of {} is not known", folder.display()))
-                .hint("give MSPID=DIR, or the channel with -c"),
+                .hint("specify the identity as MSPID=DIR, or pass a connection file for the channel with -c"),
         );
     };
     for msp in bundle.msps().msps() {
@@ -69,7 +69,7 @@ fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity
         folder.display(),
         bundle.channel_id()
     ))
-    .hint("to sign for an organisation anyway, name it: --sign-as MSPID=DIR"))
+    .hint("to sign for an organisation anyway, specify its MSP id: --sign-as MSPID=DIR"))
 }
 
 /// Signs with the identities of `--sign-as`. Without any, signs with the session's identity, and with each administrator of the

@@ -157,7 +157,7 @@ fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure>
     let refusal =
         format!("{path} would refer to {msp_id}, but the channel has no organisation with this MSP id");
     Err(Failure::new(refusal).hint(format!(
-        "the channel has {}; add a new organisation before policies name it",
+        "the channel has {}; add a new organisation before referring to it in a policy",
         known.join(", ")
     )))
 }
@@ -173,7 +173,7 @@ fn refuse_blocking_size_limit(current: &Bundle, new: &Bundle) -> Result<(), Fail
     let refusal =
         format!("with an envelope size limit of {limit} bytes, the config could never be changed again");
     Err(Failure::new(refusal).hint(format!(
-        "the limit also applies to configs: give --absolute-bytes {needed} or more"
+        "the limit also applies to configs: pass --absolute-bytes {needed} or more"
     )))
 }
 

@@ -164,8 +164,8 @@ impl NodeArgs {
         self.msp.is_some()
     }
 
-    /// Reads the connection file, with the other arguments taking precedence. An identity given there is the only
-    /// one.
+    /// Reads the connection file, with the other arguments taking precedence. An identity specified in the arguments
+    /// replaces all identities in the file.
     pub(super) fn resolve(self, channel: Option<String>) -> Result<ConnectionFile, Failure> {
         let mut file = self.file_for(channel.as_deref())?;
         if let Some(text) = self
@@ -176,7 +176,7 @@ impl NodeArgs {
             // The user probably meant `-o FILE`, so "--msp-id is missing" would be misleading.
             text.parse::<Address>().map_err(|error| {
                 Failure::usage(error)
-                    .hint("-o means --orderer in this command; name an output file with --output")
+                    .hint("-o means --orderer in this command; specify an output file with --output")
             })?;
         }
         let identities = match &mut file {
@@ -185,8 +185,9 @@ impl NodeArgs {
         };
         let missing = |what: &str| {
             Failure::usage(format!("{what} is missing")).hint(
-                "give a connection file with -c (orderer quickstart writes one), or --orderer, --channel, --msp and \
-                 --msp-id. The default connection file applies only if it lists the address of --orderer",
+                "specify a connection file with -c (orderer quickstart writes one), or --orderer, --channel, \
+                 --msp and --msp-id. The default connection file applies only if it lists the address of \
+                 --orderer",
             )
         };
         let file_identity = file.as_ref().map(|file| file.identity.clone());

@@ -23,7 +23,7 @@ impl NodeArgs {
         };
         if file.channel.is_empty() {
             return match profile.channels()[..] {
-                [] => lacks("has no channel", "name the channel with --channel"),
+                [] => lacks("has no channel", "specify the channel with --channel"),
                 ref channels => lacks(
                     &format!("has the channels {}", channels.join(", ")),
                     "choose one with --channel",
@@ -33,13 +33,13 @@ impl NodeArgs {
         if file.identity.msp_id.is_empty() && self.msp_id.is_none() {
             return lacks(
                 "has no mspid for client.organization",
-                "name the MSP ID with --msp-id",
+                "specify the MSP ID with --msp-id",
             );
         }
         if file.orderers.is_empty() && self.orderer.is_none() {
             return lacks(
                 "has no orderers",
-                "name an orderer with --orderer, and its TLS CA with --ca",
+                "specify an orderer with --orderer, and its TLS CA with --ca",
             );
         }
         Ok(Some(file))
@@ -68,5 +68,5 @@ pub(crate) fn refuse_profile(file: &ConnectionFile) -> Result<(), Failure> {
     Err(Failure::usage(format!(
         "{path} is a Fabric connection profile, which has no operations or admin addresses"
     ))
-    .hint("name the listeners with --operations and --admin instead of -c"))
+    .hint("specify the listeners with --operations and --admin instead of -c"))
 }

@@ -19,7 +19,7 @@ pub(crate) struct ConnectedOrderer {
     pub(crate) is_stale: bool,
 }
 
-/// Connects to the first orderer that can be reached. Prints which one, unless it is the first.
+/// Connects to the first reachable orderer. Prints its address unless it is the first orderer in the list.
 pub(crate) async fn connect(targets: &[Target]) -> Result<ConnectedOrderer, Failure> {
     let names: Vec<String> = targets.iter().map(|target| target.address.to_string()).collect();
     let what = format!("a response from {}", names.join(" or "));

@@ -17,12 +17,12 @@ use super::{Failure, members, output};
     group(ArgGroup::new("organisations").args(["orderer_org", "org"]).multiple(true))
 )]
 pub(super) struct OrgFlags {
-    /// Organisation that runs orderers: MSP id, domain, number of nodes (1) and users (0). Nodes are named
-    /// orderer0.DOMAIN, orderer1.DOMAIN, ... May be repeated.
+    /// Orderer organisation: MSP id, domain, number of nodes (1) and users (0). Nodes are named orderer0.DOMAIN,
+    /// orderer1.DOMAIN, ... May be repeated.
     #[arg(long, value_name = "MSPID:DOMAIN[:nodes=N][:users=N]")]
     orderer_org: Vec<OrgArg>,
-    /// Organisation that uses channels: MSP id, domain, number of users (1) and peers (0). Users are named
-    /// User1@DOMAIN, ... May be repeated.
+    /// Application organisation: MSP id, domain, number of users (1) and peers (0). Users are named User1@DOMAIN, ...
+    /// May be repeated.
     #[arg(long, value_name = "MSPID:DOMAIN[:users=N][:peers=N]")]
     org: Vec<OrgArg>,
     /// Type of all keys [default: p256 for --orderer-org, since BFT requires it; ed25519 for --org].
@@ -138,7 +138,8 @@ impl OrgFlags {
         root: &Path,
         make: impl Fn(&Path, &[OrgSpec]) -> Result<Vec<OrgPaths>, Failure>,
     ) -> Result<(), Failure> {
-        // A configtx.yaml can still use such an id, under another name.
+        // An id that is not a valid name causes only a warning, because a configtx.yaml can give the organisation a
+        // different name.
         let typed = self.orderer_org.iter().chain(&self.org);
         output::warn(&typed.filter_map(|org| org.check_name().err()).collect::<Vec<_>>());
         let orgs = self.orgs();

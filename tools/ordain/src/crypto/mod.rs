@@ -125,7 +125,7 @@ impl Args {
                 &json!({"template": config::TEMPLATE}),
             ),
             None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation specified").hint(
-                "name one with --orderer-org MSPID:DOMAIN or --org MSPID:DOMAIN, or give a --config FILE; \
+                "specify one with --orderer-org MSPID:DOMAIN or --org MSPID:DOMAIN, or pass --config FILE; \
                  ordain crypto template prints one",
             )),
             None => self.generate.run(),
@@ -145,7 +145,7 @@ impl Generate {
             crypto::make
         };
         let make = |root: &Path, orgs: &[OrgSpec]| {
-            make(root, orgs, SystemTime::now()).map_err(|error| explain(error, "or give --replace"))
+            make(root, orgs, SystemTime::now()).map_err(|error| explain(error, "or pass --replace"))
         };
         if !self.flags.is_empty() {
             let root = self.output.unwrap_or_else(|| FLAGS_TREE.into());

@@ -79,7 +79,7 @@ fn is_enrolment(file: &Path) -> bool {
 fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, Failure> {
     if certificates.is_empty() {
         return Err(Failure::new("no TLS certificate was found")
-            .hint("name the folder of a node, or its tls/server.crt"));
+            .hint("specify the folder of a node, or its tls/server.crt"));
     }
     let mut issued = BTreeMap::new();
     for file in certificates {
@@ -148,7 +148,7 @@ fn certificates(path: &Path) -> Result<Vec<PathBuf>, Failure> {
         .collect();
     if found.is_empty() {
         let text = format!("{} has neither tls/server.crt nor {ENROLMENT}", path.display());
-        return Err(Failure::new(text).hint("name the folder of a node or user, or a certificate"));
+        return Err(Failure::new(text).hint("specify the folder of a node or user, or a certificate"));
     }
     Ok(found)
 }
@@ -187,8 +187,8 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
     let failure = Failure::new(format!("{}: {error}", file.display()));
     match error {
         RenewalError::NoAuthority { .. } => failure.hint(
-            "use --crypto to name the folder with that CA and its key, or ask the CA's operator to issue a \
-             certificate for the same key",
+            "use --crypto to specify the folder with that CA and its key, or ask the CA's operator to issue \
+             a certificate for the same key",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
             "add a new CA before the old one expires: ordain config set-org-msp accepts an MSP folder with both",

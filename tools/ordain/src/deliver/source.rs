@@ -21,8 +21,9 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Starts with block `first` from the orderer `reached`. Verifies blocks only on a BFT channel, where one orderer cannot be
-    /// trusted; with `uses_genesis`, from the connection file's genesis block on.
+    /// Opens a stream that starts at block `first` on the orderer `reached`. Blocks are verified here only on a BFT
+    /// channel, where a single orderer cannot be trusted. If `uses_genesis` is set, verification starts from the
+    /// genesis block in the connection file.
     pub(super) async fn open(
         file: &ConnectionFile,
         reached: &ConnectedOrderer,

@@ -91,8 +91,8 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
 fn unless_certificate_required(error: &impl Display, otherwise: &'static str) -> &'static str {
     let text = error.to_string().to_lowercase().replace(' ', "");
     if text.contains("certificaterequired") {
-        "the node requires a client certificate: give --client-cert and --client-key, or certificate and key in the \
-         connection file"
+        "the node requires a client certificate: pass --client-cert and --client-key, or certificate and key \
+         in the connection file"
     } else {
         otherwise
     }
@@ -105,19 +105,19 @@ fn connect(error: &ConnectError) -> Failure {
         }
         ConnectError::Tls { .. } => {
             "check that --ca is the node's TLS CA, that the address is a name in its certificate (otherwise \
-             give --server-name), and whether the node requires a client certificate (--client-cert, \
+             pass --server-name), and whether the node requires a client certificate (--client-cert, \
              --client-key)"
         }
-        ConnectError::Name(_) => "give a host name with --server-name",
+        ConnectError::Name(_) => "specify a host name with --server-name",
         ConnectError::Http { .. } => {
-            "does the node use TLS on this port (then give --ca), or is it the admin listener?"
+            "does the node use TLS on this port (then pass --ca), or is it the admin listener?"
         }
     };
     Failure::new(error).hint(unless_certificate_required(error, hint))
 }
 
 fn manifest(error: &ManifestError) -> Failure {
-    Failure::new(error).hint("give a folder that ordain crypto created with --orderer-org and --org")
+    Failure::new(error).hint("specify a folder that ordain crypto created with --orderer-org and --org")
 }
 
 fn msp_folder(error: &MspFolderError) -> Failure {
@@ -138,7 +138,7 @@ fn yaml(error: &YamlError) -> Failure {
 fn configtx_yaml(error: &ConfigtxError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        ConfigtxError::NotFound { .. } => failure.hint("give --config FILE or --config-path DIR"),
+        ConfigtxError::NotFound { .. } => failure.hint("pass --config FILE or --config-path DIR"),
         _ => failure,
     }
 }
@@ -162,16 +162,16 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
             "a channel's name is a lower-case letter, then lower-case letters, digits, dots and dashes"
         }
         ConnectionFileError::NoAddress(_) => {
-            "list it under orderers in the connection file, or give --orderer or --admin"
+            "list it under orderers in the connection file, or pass --orderer or --admin"
         }
-        ConnectionFileError::HalfPair => "give --client-cert and --client-key together",
+        ConnectionFileError::HalfPair => "pass --client-cert and --client-key together",
         ConnectionFileError::Address(_) => {
-            "give host and port, such as localhost:7050; where -o means --orderer, name an output file with --output"
+            "specify host and port, such as localhost:7050; where -o means --orderer, specify an output file with --output"
         }
         ConnectionFileError::Tls {
             source: TlsError::Pair(_),
             ..
-        } => "give a matching certificate and key",
+        } => "specify a matching certificate and key",
         ConnectionFileError::Tls { .. } => "the CA certificates, certificate and key must be PEM files",
         ConnectionFileError::Identity(error) => return msp_folder(error),
         ConnectionFileError::Admin(_) => return Failure::new(error),
@@ -310,7 +310,7 @@ fn console(error: &ordain_console::Error) -> Failure {
     match error {
         ordain_console::Error::Connection(error) => connection_file(error),
         ordain_console::Error::NeedsTls { .. } => Failure::usage(error)
-            .hint("give --tls-cert and --tls-key, or leave out --listen and put a proxy in front"),
+            .hint("pass --tls-cert and --tls-key, or leave out --listen and put a proxy in front"),
         ordain_console::Error::Tls(_) => Failure::new(error),
         ordain_console::Error::Listen { .. } => Failure::new(error).hint("choose another port with --port"),
     }

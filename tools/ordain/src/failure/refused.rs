@@ -44,7 +44,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         AdminError::Transport { .. } => failure.hint(unless_certificate_required(
             error,
             "is this the address of the node's admin listener? If it uses TLS, add -c with a connection file \
-             that has admin_tls, or give --ca, --client-cert and --client-key from the orderer \
+             that has admin_tls, or pass --ca, --client-cert and --client-key from the orderer \
              organisation's TLS CA",
         )),
         AdminError::Refused {
@@ -83,7 +83,7 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
                 .hint("it may still be ordered: look for it with ordain find before you send it again")
         }
         BroadcastError::Refused { status: 503, .. } => {
-            failure.hint("this node cannot order the channel at the moment: try another one, or this one again shortly")
+            failure.hint("this node cannot order the channel at the moment: try another node, or retry shortly")
         }
         BroadcastError::Refused { info, .. } if is_above_absolute_max(info) => {
             failure.hint(ABOVE_ABSOLUTE_MAX)

@@ -48,10 +48,10 @@ pub(super) struct FlagArgs {
     /// Address of a node of --crypto [default: NAME:7050]. May be repeated.
     #[arg(long, value_name = "NAME=HOST:PORT", requires = "crypto")]
     node: Vec<KeyValue<String, Address>>,
-    /// Organisation that runs orderers, by its MSP folder. May be repeated.
+    /// Orderer organisation, specified by its MSP folder. May be repeated.
     #[arg(long, value_name = "MSPID=DIR")]
     orderer_org: Vec<KeyValue<String, PathBuf>>,
-    /// Organisation that uses the channel, by its MSP folder. May be repeated.
+    /// Application organisation, specified by its MSP folder. May be repeated.
     #[arg(long, value_name = "MSPID=DIR")]
     org: Vec<KeyValue<String, PathBuf>>,
     /// Address of an orderer for clients, without --crypto. May be repeated.
@@ -171,12 +171,10 @@ impl FlagArgs {
             None => self.spec_of_folders(channel)?,
         };
         if spec.orderer_orgs.is_empty() {
-            return Err(
-                Failure::usage("a channel needs an organisation that runs orderers").hint(
-                    "give --crypto DIR, or --orderer-org MSPID=DIR with --endpoint HOST:PORT, or --profile NAME \
-                     of a configtx.yaml",
-                ),
-            );
+            return Err(Failure::usage("a channel needs an orderer organisation").hint(
+                "pass --crypto DIR, or --orderer-org MSPID=DIR with --endpoint HOST:PORT, or --profile \
+                     NAME of a configtx.yaml",
+            ));
         }
         spec.batch = BatchSpec {
             max_message_count: self.batch.max_count,
@@ -239,7 +237,8 @@ impl FlagArgs {
             let default = default_address(name);
             if !is_given && !listed.contains(&default.as_str()) {
                 output::warn(&[format!(
-                    "{name} gets the default address {default}, but the network's nodes are at {}; give --node {name}=HOST:PORT",
+                    "{name} gets the default address {default}, but the network's nodes are at {}; pass \
+                     --node {name}=HOST:PORT",
                     listed.join(", ")
                 )]);
             }
@@ -294,7 +293,7 @@ impl FlagArgs {
         let given = self.identity.iter().find(|KeyValue(of, _)| of == address);
         let Some(KeyValue(_, enrolment)) = given else {
             let missing = format!("BFT needs the enrolment certificate of consenter {address}");
-            return Err(Failure::usage(missing).hint(format!("give --identity {address}=MSPID:FILE")));
+            return Err(Failure::usage(missing).hint(format!("pass --identity {address}=MSPID:FILE")));
         };
         Ok(BftConsenterSpec {
             msp_id: enrolment.msp_id.clone(),
@@ -310,7 +309,8 @@ fn default_address(node: &str) -> String {
 
 fn too_many_for_solo(nodes: usize) -> Failure {
     Failure::usage(format!("a solo channel has one node, but {nodes} are given")).hint(
-        "give --consensus etcdraft or bft (without --crypto, also a --consenter for each node), or name only one node",
+        "pass --consensus etcdraft or bft (without --crypto, also a --consenter for each node), or specify \
+         only one node",
     )
 }
 

@@ -33,7 +33,7 @@ impl FileArgs {
             return match (&self.config, &self.config_path) {
                 (None, None) => Ok(None),
                 _ => Err(Failure::usage(
-                    "--profile is missing: the name of a profile in the file",
+                    "--profile is missing: specify the name of a profile in the file",
                 )),
             };
         };

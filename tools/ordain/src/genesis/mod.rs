@@ -87,10 +87,10 @@ impl Args {
         };
         let path = match self.output {
             Some(path) => path,
-            // Not every channel name of a file is a valid file name.
+            // A channel name used with configtx.yaml is not necessarily a valid file name.
             None => format!(
                 "{}.block",
-                named().map_err(|failure| failure.hint("or give --output FILE"))?
+                named().map_err(|failure| failure.hint("or pass --output FILE"))?
             )
             .into(),
         };

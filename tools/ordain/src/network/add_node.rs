@@ -58,7 +58,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let crypto = self.folder.join(CRYPTO);
         let file = ConnectionFile::read(&connection_file(&self.folder))
-            .map_err(|error| Failure::new(error).hint("name a folder created by ordain network init"))?;
+            .map_err(|error| Failure::new(error).hint("specify a folder created by ordain network init"))?;
         let listed = self.address.as_ref().and_then(|address| find(&file, address));
         let addresses = match listed {
             Some(addresses) if self.only_files => {

@@ -26,7 +26,7 @@ pub(super) fn check(spec: &NetworkSpec) -> Result<(), Failure> {
     if spec.clients.len() < 2 {
         return Err(
             Failure::usage("--agents needs at least two organisations, but there is only one")
-                .hint("give a second --org"),
+                .hint("pass a second --org"),
         );
     }
     if !spec.nodes.iter().all(|node| is_local(&node.address)) {
@@ -36,8 +36,8 @@ pub(super) fn check(spec: &NetworkSpec) -> Result<(), Failure> {
     run(&["--version".as_ref()])
 }
 
-/// Writes the files of an agent for each client organisation, whose ports begin with `first`, and has all administrators sign the
-/// setup.
+/// Writes the files of one agent for each client organisation, and has all administrators sign the setup. The agents'
+/// ports start at `first`.
 pub(super) fn make(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<(), Failure> {
     let agents = agents(folder, spec, first)?;
     let setup = network::make_agents(folder, spec, &agents)?;
@@ -89,7 +89,8 @@ fn agents(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<Vec<AgentSpec
     Ok(agents)
 }
 
-/// The first label of the organisation's domain, or all of it if that is taken.
+/// Returns the agent's name: the first label of the organisation's domain, or the whole domain if that label is already
+/// in use.
 fn name(folder: &Path, org: &Organisation, others: &[AgentSpec]) -> String {
     let domain = &org.identities.domain;
     let label = domain.split('.').next().unwrap_or(domain);

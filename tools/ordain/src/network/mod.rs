@@ -87,10 +87,10 @@ struct Init {
     /// `--capability V2_0`]. BFT nodes always have P-256 keys.
     #[arg(long, value_enum, value_name = "TYPE")]
     key: Option<KeyArg>,
-    /// Organisation that runs the nodes: MSP id and domain.
+    /// Orderer organisation: MSP id and domain.
     #[arg(long, value_name = "MSPID:DOMAIN", default_value = "OrdererMSP:example.com")]
     orderer_org: OrgArg,
-    /// Organisation that uses the channel: MSP id, domain, number of users (1) and peers (0). May be repeated [default:
+    /// Application organisation: MSP id, domain, number of users (1) and peers (0). May be repeated [default:
     /// Org1MSP:org1.example.com; with --agents BankMSP:bank.example and ShopMSP:shop.example].
     #[arg(long, value_name = "MSPID:DOMAIN[:users=N][:peers=N]")]
     org: Vec<OrgArg>,
@@ -165,7 +165,7 @@ impl Init {
         output::result(text.trim_end(), &created)
     }
 
-    /// The organisations that use the channel, with the identities of their agents.
+    /// Returns the application organisations, with the identities of their agents.
     fn clients(&self, key: KeyType) -> Result<Vec<Organisation>, Failure> {
         let defaults: &[&str] = match self.agents {
             _ if !self.org.is_empty() => &[],

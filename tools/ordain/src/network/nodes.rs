@@ -25,9 +25,9 @@ const COUNT_MAX: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Nodes {
-    /// This many on this machine.
+    /// The number of nodes to run on this machine.
     Count(usize),
-    /// One at each address.
+    /// One node at each address.
     At(Vec<Address>),
 }
 
@@ -40,7 +40,9 @@ impl FromStr for Nodes {
         } else {
             let addresses = text.split(',').map(|one| one.trim().parse());
             Self::At(addresses.collect::<Result<_, _>>().map_err(|error| {
-                format!("{error}; give a number of nodes, or HOST:PORT of each, separated by commas")
+                format!(
+                    "{error}; specify the number of nodes, or the HOST:PORT of each node, separated by commas"
+                )
             })?)
         };
         let count = match &nodes {
@@ -55,7 +57,8 @@ impl FromStr for Nodes {
 }
 
 impl Nodes {
-    /// Gives each node a name, a folder, and ports for its other listeners. Nodes of this machine get none of the ports `taken`.
+    /// Gives each node a name, a folder, and ports for its other listeners. Nodes on this machine avoid the ports in
+    /// `taken`.
     pub(super) fn specs(self, taken: Ports) -> Result<Vec<NodeSpec>, Failure> {
         let (addresses, mut ports) = match self {
             Self::Count(count) => (taken.free(count)?, taken),

@@ -130,7 +130,7 @@ impl<'a> Converter<'a> {
         if folder.text.is_empty() {
             return Err(section
                 .at
-                .wrong("MSPDir is missing: the folder with the organisation's MSP"));
+                .wrong("MSPDir is missing: set it to the folder that contains the organisation's MSP"));
         }
         let path = self.folder.join(&folder.text);
         if is_idemix {
@@ -144,7 +144,7 @@ impl<'a> Converter<'a> {
         Ok(read.to_wire())
     }
 
-    /// The content of a file. `what` names it in errors.
+    /// Reads a file. `what` describes the file in error messages.
     fn content(&self, file: &Text, what: &str) -> Result<Bytes, Fault> {
         let path = self.folder.join(&file.text);
         let content = fs::read(&path).map(yaml::pasted::normalize_key).map(Bytes::from);

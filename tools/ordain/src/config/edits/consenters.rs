@@ -49,7 +49,7 @@ impl CertificateArgs {
         Ok(read)
     }
 
-    /// The given certificates, or else the one that the node presents on the connection.
+    /// Returns the specified certificates, or else the certificate that the node presents on the connection.
     pub(in crate::config) fn read_or_shown(&self, session: &Session) -> Result<TlsCertificates, Failure> {
         match session.connection.server_certificate() {
             Some(shown) if self.read()? == TlsChange::default() => Ok(TlsCertificates::of_der(shown)),
@@ -60,7 +60,7 @@ impl CertificateArgs {
     fn read_both(&self) -> Result<TlsCertificates, Failure> {
         let missing = |what: &str| {
             Failure::usage(format!("the consenter's {what} certificate is missing"))
-                .hint("give --tls-cert FILE if client and server use the same certificate")
+                .hint("pass --tls-cert FILE if client and server use the same certificate")
         };
         let TlsChange { client, server } = self.read()?;
         Ok(TlsCertificates {
@@ -144,7 +144,7 @@ impl Edit for AddConsenter {
             None => consenter::add_consenter(config, address, &certificates),
         };
         added.map_err(|error| match error {
-            EditError::Enrolment { .. } => Failure::new(error).hint("give --identity MSPID:FILE"),
+            EditError::Enrolment { .. } => Failure::new(error).hint("pass --identity MSPID:FILE"),
             _ => error.into(),
         })
     }

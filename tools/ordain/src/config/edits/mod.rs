@@ -38,7 +38,7 @@ pub(super) trait Edit: Args {
     /// Applies the change, reading the files named in the arguments.
     fn apply(&self, config: Config) -> Result<Config, Failure>;
 
-    /// A node that the arguments name with its admin listener, and that the connection file may lack.
+    /// Returns the node whose admin listener is specified in the arguments. The connection file may not list this node.
     fn new_node(&self) -> Option<OrdererAddresses> {
         None
     }

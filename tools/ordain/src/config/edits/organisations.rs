@@ -17,9 +17,9 @@ use super::Edit;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum PartArg {
-    /// An organisation that runs orderers.
+    /// An orderer organisation.
     Orderer,
-    /// An organisation that uses the channel.
+    /// An application organisation.
     Application,
 }
 
@@ -48,7 +48,7 @@ pub(in crate::config) struct AddOrg {
     /// policies.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["org_msp", "org_msp_id", "endpoint", "anchor_peer"])]
     org_json: Option<PathBuf>,
-    /// Address of one of its orderers. May be repeated.
+    /// Address of one of the organisation's orderers. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Vec<Address>,
     /// Anchor peer of an application organisation. May be repeated.
@@ -108,7 +108,7 @@ impl AddOrg {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct RemoveOrg {
-    /// The part of the channel to remove it from.
+    /// The part of the channel to remove the organisation from.
     part: PartArg,
     /// The organisation's name in the config.
     name: String,
@@ -189,7 +189,7 @@ impl Edit for SetEndpoints {
         Ok(organisation::set_endpoints(config, &self.name, &self.addresses)?)
     }
 
-    /// Only warnings: clients may use addresses that this host cannot reach.
+    /// Unreachable endpoints cause only warnings, because clients may use addresses that this host cannot reach.
     async fn warnings(&self, session: &Session) -> Vec<String> {
         let mut warnings = Vec::new();
         for address in &self.addresses {

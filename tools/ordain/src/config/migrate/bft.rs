@@ -30,8 +30,8 @@ const LIST_ADMIN: &str = "list its admin listener in the connection file";
 /// missing, maintenance mode on, the consensus type with the consenters' identities, and maintenance mode off. Clients
 /// are rejected from the second update until the end. If the command is interrupted, run it again to resume.
 ///
-/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator if the
-/// connection file refers to one; otherwise give --msp and --msp-id. There is no way back to Raft.
+/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
+/// if the connection file refers to one; otherwise pass --msp and --msp-id. There is no way back to Raft.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config migrate-to-bft -c connection.json --dry-run
@@ -138,7 +138,7 @@ async fn add_missing(
         let Some(enrolment) = require_running(&nodes, &entry, current)?.enrolment() else {
             let unknown = format!("cannot get the enrolment certificate of consenter {at} from its node");
             return Err(
-                Failure::new(unknown).hint(format!("{LIST_ADMIN}, or give --identity {at}=MSPID:FILE"))
+                Failure::new(unknown).hint(format!("{LIST_ADMIN}, or pass --identity {at}=MSPID:FILE"))
             );
         };
         identities.push((at, enrolment.clone()));
@@ -168,7 +168,7 @@ fn require_running<'a>(
             "consenter {address} cannot be reached, and the migration needs all consenters"
         ))
         .hint(format!(
-            "start it, or remove it (ordain config remove-consenter). If it runs, {LIST_ADMIN}"
+            "start the node, or remove it (ordain config remove-consenter). If it is already running, {LIST_ADMIN}"
         )));
     };
     match node.keys() {
@@ -197,7 +197,8 @@ pub(super) async fn verify(
     let mut unverified = Vec::new();
     for entry in &orderer.consenters {
         let node = require_running(&nodes, entry, current)?;
-        // A genesis block has no signer. The block that starts maintenance mode has one, and is checked before the type changes.
+        // A genesis block has no signer. The block that starts maintenance mode does have a signer, which is checked
+        // before the consensus type changes.
         if node.enrolment().is_none() && !node.serves_blocks() {
             unverified.push(address(entry));
         }

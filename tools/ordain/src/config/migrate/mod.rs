@@ -34,11 +34,11 @@ pub(super) use bft::Args as ToBft;
 pub(super) use raft::Args as ToRaft;
 
 /// Appended to a failure while clients are refused.
-const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave it with ordain config \
-                              maintenance off";
+const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave maintenance mode with ordain config \
+     maintenance off";
 /// Advice if the new BFT members order nothing.
-const NOT_ORDERING: &str = "the consensus type is now BFT, and a quorum must run it: restart any Fabric nodes. ordain doctor reports \
-     other causes; for wrong identities see docs/operating/bft.md#wrong-identities";
+const NOT_ORDERING: &str = "the consensus type is now BFT, and a quorum of nodes must run BFT: restart any Fabric nodes. ordain doctor \
+     reports other causes; for wrong identities see docs/operating/bft.md#wrong-identities";
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
@@ -111,7 +111,7 @@ impl MigrationArgs {
     /// Connects and reads the current config.
     async fn open(self) -> Result<(Migration, Bundle), Failure> {
         if !self.dry_run {
-            let instead = "give --yes to migrate without confirmation, or --dry-run to see the steps";
+            let instead = "pass --yes to migrate without confirmation, or --dry-run to see the steps";
             prompt::require_terminal(self.yes, "submit", instead)?;
         }
         let session = Session::log_in(Login::resolve(self.connection)?.into_orderer()).await?;
@@ -203,7 +203,7 @@ impl Migration {
         Ok(())
     }
 
-    /// The signed update of a step; none if `current` needs none.
+    /// Returns the signed update for a step, or `None` if `current` already includes the change.
     fn prepare(&self, step: &Step, current: &Bundle) -> Result<Option<UpdateEnvelope>, Failure> {
         let edited = (step.edit)(current.config().clone())?;
         let Some(mut update) = task::compute(current, &edited)? else {
@@ -261,7 +261,7 @@ fn refuse_outsider(session: &Session, current: &Bundle) -> Result<(), Failure> {
         "the connection's identity belongs to {own}, but only orderer organisations have access in maintenance mode"
     ))
     .hint(format!(
-        "give --msp and --msp-id of an administrator of {}",
+        "pass the --msp and --msp-id of an administrator of {}",
         ids.join(" or ")
     )))
 }

@@ -15,8 +15,9 @@ use super::{MigrationArgs, Step, remaining};
 /// interrupted, run it again to resume. By default, the consenter's TLS certificate is the one that the node presents
 /// on the connection.
 ///
-/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator if the
-/// connection file refers to one; otherwise give --msp and --msp-id. Afterwards, ordain config add-consenter adds nodes.
+/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
+/// if the connection file refers to one; otherwise pass --msp and --msp-id. Afterwards, ordain config add-consenter
+/// adds nodes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config migrate-to-raft -c connection.json")]

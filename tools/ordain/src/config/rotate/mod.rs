@@ -31,8 +31,9 @@ use update::Update;
 /// node to the new TLS keys, and waits until it orders again. Only a new enrolment key on a BFT channel needs a restart, which the
 /// command then asks for.
 ///
-/// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners. The command connects as the
-/// nodes' administrator if the file refers to one; otherwise give --msp and --msp-id of an orderer organisation.
+/// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners. The command
+/// connects as the nodes' administrator if the file refers to one; otherwise pass --msp and --msp-id of an orderer
+/// organisation.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew --new-key orderer1 orderer2 orderer3
@@ -76,7 +77,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let submits = !self.dry_run && self.output.is_none();
         if submits {
-            let instead = "give --yes to rotate without confirmation, or --dry-run to see the steps";
+            let instead = "pass --yes to rotate without confirmation, or --dry-run to see the steps";
             prompt::require_terminal(self.yes, "rotate", instead)?;
         }
         let names_identity = self.connection.names_identity();

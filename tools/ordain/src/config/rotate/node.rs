@@ -47,7 +47,7 @@ pub(super) fn admins(file: &ConnectionFile, named: &[String]) -> Result<Vec<(Str
         |node: &OrdererAddresses, name: &String| node.address == *name || node.admin.as_ref() == Some(name);
     let mut file = file.clone();
     file.orderers.retain(|node| node.admin.is_some());
-    let hint = "give a connection file with -c that has address and admin for each node";
+    let hint = "use -c to specify a connection file that has the keys address and admin for each node";
     let is_unknown = |name: &&String| !file.orderers.iter().any(|node| is(node, name));
     if let Some(name) = named.iter().find(is_unknown) {
         return Err(Failure::usage(format!("the admin listener of {name} is not known")).hint(hint));
@@ -105,7 +105,7 @@ impl Node {
         })
     }
 
-    /// The channels whose configs lack one of its keys.
+    /// Returns the channels whose configs lack one of the node's keys.
     pub(super) fn outdated(&self) -> impl Iterator<Item = &Channel> {
         self.channels
             .iter()
@@ -232,7 +232,9 @@ async fn is_shown_at(address: &str, keys: &KeyStatus, file: &ConnectionFile) -> 
         Failure::new(format!(
             "cannot determine whether the node is consenter {address}: {error}"
         ))
-        .hint("if it is, use ordain config rotate-consenter-cert for each of its channels")
+        .hint(
+            "if the node is that consenter, use ordain config rotate-consenter-cert for each of its channels",
+        )
     })?;
     let own = keys.server_in_use.as_ref();
     let own = own.and_then(|pem| Certificate::from_pem(pem.as_bytes()).ok());

@@ -98,8 +98,8 @@ impl Update {
     ) -> Result<(), Failure> {
         let send = SendArgs::without_waiting(time_max);
         send.send(&self.session, self.sequence, &self.envelope).await?;
-        // Check both sources: the node may miss the block because the others reject it from then on, or it may be the
-        // only node available.
+        // Check both the node and the channel. The node may miss the block, because the other nodes reject its old keys
+        // after the update; or it may be the only node available.
         let is_applied = async || {
             let is_changed = |config: &Bundle| {
                 let edited = edit(config, &node.keys, &channel.keys);
