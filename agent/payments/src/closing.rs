@@ -57,7 +57,8 @@ impl Default for Closer {
 
 impl Payments {
     /// Closes a payment channel unilaterally with the latest state. Returns when the dispute is in a block; the funds
-    /// are paid out after the dispute window. If the opening is not in a block yet, the close follows it.
+    /// are paid out after the dispute window. If the opening is not in a block yet, the close request is submitted
+    /// after the opening.
     pub async fn close(&self, id: &Id) -> Result<(), PaymentError> {
         let handle = self.handle(id)?;
         if handle.family.borrow().is_unchecked {
@@ -210,7 +211,7 @@ impl Payments {
 
     /// Removes offered payment channels whose opening deadline has passed.
     pub(super) async fn forget_unopened(&self, beat: u64) {
-        // Skip open payment channels to avoid a read: events report their close.
+        // Skip open payment channels to avoid reading the state. An event reports when an open channel is closed.
         let is_late = |handle: &ChannelHandle| {
             !handle.is_open.load(Ordering::Relaxed) && handle.family.borrow().params.open_until < beat
         };

@@ -115,7 +115,7 @@ pub enum PaymentError {
     /// The payment has failed and its lock was cancelled.
     #[error("the payment was refunded: {0}")]
     GivenBack(String),
-    /// The agent's own guard could not store a preimage, so it may not be used.
+    /// The agent's local guard could not store a preimage, so the preimage must not be used.
     #[error("the agent's local guard rejected the update: {0}")]
     NotGuarded(String),
     /// The replica is behind, so expiries cannot be checked.

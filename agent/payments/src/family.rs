@@ -13,7 +13,7 @@ pub struct Family {
     pub params: Params,
     /// The role of this member.
     pub part: Part,
-    /// The newest complete state. None: version 0, which has no signatures.
+    /// The newest complete state. `None` means version 0, which has no signatures.
     pub ledger: Option<Signed>,
     /// A state for which this member has only its own signature. The partner may have completed it, so it may also be
     /// enforced.

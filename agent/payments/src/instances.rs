@@ -117,7 +117,7 @@ impl Instances {
         }
     }
 
-    /// Returns the other agent's address if the partner has refused this agent in its favour.
+    /// Returns the other agent's address if the partner has refused this agent in favour of the other agent.
     pub(crate) fn refused_by(&self, partner: Account) -> Option<String> {
         let others = self.others.lock();
         let (at, other) = others.get(&partner)?;

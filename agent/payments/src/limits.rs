@@ -17,7 +17,8 @@ use state::wire::settlement::{Params, Part};
 /// Maximum number of payment channels opened by one organisation, and in total. Each uses memory, and storage at each
 /// guard.
 const CHANNELS_MAX: [usize; 2] = [10_000, 50_000];
-/// The corresponding limits for payment channels that are signed but not yet in a block, which are free to create.
+/// Maximum number of payment channels that are signed but not yet in a block, per organisation and in total. Creating
+/// these channels costs nothing.
 const UNOPENED_MAX: [usize; 2] = [256, 2_048];
 /// The default limit on total deposits, as a multiple of the limit for one payment channel.
 const DEPOSITS: u64 = 10;

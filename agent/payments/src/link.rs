@@ -1,6 +1,6 @@
 //! A connection between the agents of two members.
 //!
-//! TLS authenticates the organisations, and a signed handshake the accounts.
+//! TLS authenticates the organisations, and a signed handshake authenticates the accounts.
 
 use std::io;
 
@@ -83,7 +83,7 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     if theirs.challenge.len() != CHALLENGE_BYTES {
         return Err(wrong("the Hello frame has no valid challenge"));
     }
-    // Each side signs both hellos, its own first, so a signature cannot be reflected.
+    // Each side signs both hello messages, with its own message first, so that a signature cannot be reflected.
     let both = |first: &Hello, second: &Hello| [first.encode_to_vec(), second.encode_to_vec()].concat();
     let signature = key.sign(HELLO, channel, &both(&own, &theirs));
     let proof = Proof {

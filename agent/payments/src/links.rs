@@ -168,8 +168,8 @@ impl Links {
             .map_or_else(String::new, |link| link.organisation.clone())
     }
 
-    /// Accepts connections of other members. Those that ask for a guard are passed to `guarded` with the organisation
-    /// of their certificate.
+    /// Accepts connections from other members. Connections that request a guard are passed to `guarded`, together with
+    /// the organisation that issued the peer's certificate.
     pub fn listen(
         &self,
         listener: TcpListener,

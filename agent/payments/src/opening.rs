@@ -71,7 +71,7 @@ impl Payments {
             partner: opening.partner,
             ..Record::default()
         };
-        // Stored before it is offered: the partner may submit both signatures at any time.
+        // Store the record before sending the offer, because the partner may submit both signatures at any time.
         self.write(&id, &record).await?;
         self.add(record);
         let (answer, answered) = oneshot::channel();
@@ -161,10 +161,10 @@ impl Payments {
         }
     }
 
-    /// Handles a partner that declines a payment channel or does not know it. If the partner opens it later anyway,
-    /// this agent closes it. Nothing is lost, because payments take effect only once it is open. A payment channel with
-    /// a deposit from this member is kept until its opening deadline: the partner has both signatures, and could exceed
-    /// the limits if the record were removed.
+    /// Handles a partner that declines a payment channel or has no record of it. If the partner later opens the channel
+    /// anyway, this agent closes the channel. No funds are lost, because payments take effect only once the channel is
+    /// open. A payment channel with a deposit from this member is kept until its opening deadline: the partner has both
+    /// signatures, and could exceed the limits if the record were removed.
     pub(super) fn declined(&self, from: Account, id: &Id, reason: String) {
         if self.0.offers.lock().contains_key(id) {
             return self.answered(id, Err(reason));
@@ -213,7 +213,7 @@ impl Payments {
         })
     }
 
-    /// Whether a member with this account is connected, or has a payment channel with this one.
+    /// Returns whether the member with this account is connected or has a payment channel with the local member.
     pub fn has_met(&self, account: Account) -> bool {
         let mut named = self.0.partners.values();
         self.0.links.is_connected(account)
@@ -323,7 +323,7 @@ impl Payments {
         Ok(())
     }
 
-    /// Signed terms are stored until they expire, so the time to open them is limited.
+    /// Limits how far away the opening deadline may be, because signed terms are stored until they expire.
     fn validate_times(&self, params: &Params) -> Result<(), String> {
         let farthest = self.0.replica.read(|state| {
             let setup = setup::current(state);

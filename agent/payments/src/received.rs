@@ -4,7 +4,7 @@
 //! task ──begin──> number and records ──write of the state──> end ──> readable
 //! ```
 //!
-//! Tasks write concurrently, so a payment becomes readable only after all lower-numbered payments are.
+//! Tasks write concurrently, so a payment becomes readable only after all payments with lower numbers are readable.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

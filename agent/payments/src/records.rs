@@ -121,8 +121,9 @@ impl Payments {
         }
     }
 
-    /// Never blocks, so a full queue cannot delay other payment channels. The connection is closed instead, and pending
-    /// messages are resent on the next one.
+    /// Passes a command to a payment channel's task without blocking, so that a full queue cannot delay other payment
+    /// channels. If the queue is full, the connection is closed, and pending messages are resent on the next
+    /// connection.
     fn hand_over(&self, handle: &ChannelHandle, command: Command) {
         // A closed queue is ignored, because its task has finished.
         if let Err(TrySendError::Full(_)) = handle.commands.try_send(command) {

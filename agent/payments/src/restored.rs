@@ -1,5 +1,5 @@
 //! Payment channels restored from a backup. This member may have signed newer states since the backup, so it stops
-//! signing and closes them, but only after the partner or a guard has sent the latest states.
+//! signing and closes the channels, but only after the partner or a guard has sent the latest states.
 //!
 //! ```text
 //! the other member, on each connection ──┐
@@ -31,7 +31,8 @@ use state::wire::settlement::LedgerState;
 
 /// Delay before retrying a guard that failed to respond.
 const PAUSE: Duration = Duration::from_secs(10);
-/// Head start for partners, because only they know whether the original agent is still running.
+/// How long to wait for partners before adopting a guard's record. Only partners know whether the original agent is
+/// still running.
 const PARTNERS_TIME: Duration = Duration::from_secs(3);
 /// How long a partner's refusal in favour of another agent delays recovery from the guards. Without a limit, a partner
 /// could withhold the latest states forever.

@@ -48,7 +48,7 @@ impl Payments {
     pub async fn ready(&self) {
         let mut is_ready = self.0.is_ready.subscribe();
         let mut gate = self.gate().changes();
-        // `self` keeps both senders.
+        // Waiting cannot fail, because `self` keeps both senders alive.
         while !*is_ready.borrow_and_update() && !self.awaits_setup() {
             tokio::select! {
                 _ = is_ready.changed() => {}
@@ -82,8 +82,8 @@ impl Payments {
         Ok(())
     }
 
-    /// Adds a payment channel that is open but has no record, which happens after a restore or if the partner opens one
-    /// that this member declined. The payment channel is closed without signing any state.
+    /// Adds a payment channel that is open but has no record. This happens after a restore, or if the partner opens a
+    /// channel that this member declined. The payment channel is closed without signing any state.
     pub(super) async fn adopt_opened(&self, params: Params) -> Result<(), StoreError> {
         let Some(part) = params.part_of(self.0.key.account()) else {
             return Ok(());

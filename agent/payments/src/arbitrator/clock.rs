@@ -197,7 +197,8 @@ impl WaitQueue {
         self.last
     }
 
-    /// True if the beat has passed already.
+    /// Registers a waiter's wake-up conditions. Returns true if the beat has already passed or the waiter was already
+    /// woken.
     fn wait(&mut self, number: u64, beat: Option<u64>, preimages: Vec<Hash>) -> bool {
         let Some(waiting) = self.waiting.get_mut(&number) else {
             return true; // already woken

@@ -184,7 +184,7 @@ impl Contract {
         let Some(dispute) = dispute.filter(is_older) else {
             return Action::Done;
         };
-        // Leaves the first beat to the guard, which sends the same message.
+        // Wait one beat before submitting, so that the guard can send the same message first.
         let second = (dispute.end + 1).saturating_sub(view.params.window);
         if dispute.paid || view.times.now > dispute.end {
             Action::Lost(LATE_REGISTER)

@@ -1,5 +1,5 @@
-//! The next action for the hash locks of an open payment channel: a pure function of its newest state and the ordering
-//! channel's.
+//! Chooses the next action for the hash locks of an open payment channel, as a pure function of the channel's newest
+//! state and the state of the ordering channel.
 //!
 //! | lock | action |
 //! |---|---|

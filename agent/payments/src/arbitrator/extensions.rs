@@ -68,8 +68,8 @@ pub struct Extensions {
 }
 
 impl Extensions {
-    /// Adds a factory, replacing any with the same name. Its contracts stay unresolved while the application runs
-    /// without it.
+    /// Adds a factory, replacing any factory with the same name. A factory's contracts stay unresolved while the
+    /// application runs without that factory.
     #[must_use]
     pub fn with_resolvers(mut self, factory: impl ResolverFactory + 'static) -> Self {
         self.factories.retain(|other| other.name() != factory.name());

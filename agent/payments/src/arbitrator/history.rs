@@ -20,8 +20,8 @@ use state::fold::state::after_prefix;
 use state::fold::{Source as _, Writes, key};
 use state::store::{Store, StoreError, View};
 
-/// Maximum number of payment channels in the history. Needs a few megabytes, or 150 MB if every channel has the maximum
-/// number of locks.
+/// Maximum number of payment channels in the history. A full history takes a few megabytes, or 150 MB if every channel
+/// has the maximum number of locks.
 pub const CLOSED_KEPT: u64 = 10_000;
 
 const TOTALS: &[u8] = b"history/totals";

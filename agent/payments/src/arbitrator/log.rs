@@ -121,7 +121,7 @@ impl ArbitratorLog for StoreLog {
 
     async fn swap_contract(&self, old: &[u8], new: &dyn ContractResolver) -> Result<(), LogError> {
         let mut writes = Writes::from([(self.key(&[OPEN, old]), None)]);
-        // Inserted last, since both may have the same key.
+        // Insert the new resolver last, because the old and new resolvers may have the same key.
         writes.insert(self.key(&[OPEN, &new.resolver_key()]), Some(new.encode()));
         Ok(self.store.write(writes).await?)
     }

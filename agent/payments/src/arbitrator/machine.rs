@@ -65,7 +65,7 @@ pub(super) fn step(state: ArbitratorState, facts: &Facts) -> Option<Step> {
     match state {
         S::FullyResolved => Some(Step::Finish),
         _ if facts.is_resolved => enter(S::FullyResolved),
-        // None while the replica is being rebuilt.
+        // There is no step to take while the replica is being rebuilt.
         S::ContractClosed if facts.logged.is_none() => is_ended.then_some(Step::LogClose),
         S::ContractClosed => enter(S::WaitingFullResolution),
         S::WaitingFullResolution if is_ended && facts.logged < Some(facts.version) => Some(Step::LogClose),
@@ -81,7 +81,7 @@ pub(super) fn step(state: ArbitratorState, facts: &Facts) -> Option<Step> {
             // This also applies after a restart, when the result of the request is unknown.
             Stage::Open if !facts.is_sent => Some(Step::Close),
             Stage::Open if state == S::BroadcastCommit => enter(S::CommitmentBroadcasted),
-            // The partner may still open the payment channel, in which case it is then closed.
+            // The partner may still open the payment channel. If that happens, the arbitrator closes the channel.
             Stage::Open | Stage::Unopened => None,
         },
     }

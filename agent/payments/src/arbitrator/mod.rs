@@ -167,7 +167,8 @@ pub struct Parts {
 #[derive(Clone)]
 pub struct ChainArbitrator(Arc<Shared>);
 
-/// A weak reference for `Payments`, which the arbitrator owns.
+/// A weak reference to the arbitrator. `Payments` cannot hold a strong reference, because the arbitrator owns
+/// `Payments`.
 #[derive(Clone, Default)]
 pub(crate) struct WeakArbitrator(Weak<Shared>);
 
@@ -302,8 +303,8 @@ impl ChainArbitrator {
         self.order(&id, Command::Close).await
     }
 
-    /// Reports a final state with both signatures. Optional, because the arbitrator detects it automatically soon
-    /// afterwards.
+    /// Reports that both members have signed a final state. This call is optional, because the arbitrator soon detects
+    /// the final state automatically.
     pub async fn notify_cooperative_close(&self, id: Id) -> Result<(), ArbError> {
         self.order(&id, Command::Look).await
     }

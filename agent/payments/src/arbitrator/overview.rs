@@ -255,7 +255,7 @@ impl<'a> ChannelInput<'a> {
     }
 }
 
-/// A member's share of each asset, including sub-channels. None if it was paid out.
+/// Returns a member's share of each asset, including sub-channels, or `None` if the shares have been paid out.
 pub(super) fn shares(dispute: &Dispute, part: Part) -> Option<Vec<u64>> {
     let ledger = dispute.ledger.as_ref().filter(|_| !dispute.paid)?;
     let mut shares = ledger.balances.as_ref()?.of(part).clone();

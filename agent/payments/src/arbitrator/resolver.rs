@@ -157,7 +157,7 @@ impl Resolver {
         Self::new(contract, self.kit.clone())
     }
 
-    /// Guards use the same keys for the same messages, so each is submitted once.
+    /// Submits a message. Guards use the same key for the same message, so each message is submitted only once.
     async fn submit(&self, key: &str, message: &SettlementMessage) -> Result<(), ResolverError> {
         let submitted = self
             .kit

@@ -64,7 +64,8 @@ impl Submissions {
             Some(Ok(key)) => {
                 self.keys.remove(&key);
             }
-            // The key is unknown after a panic. Clearing is safe, because a resubmission joins the pending one.
+            // The key of a task that panicked is unknown. Clearing all keys is safe, because a resubmission joins the
+            // pending submission.
             Some(Err(_)) => self.keys.clear(),
             None => std::future::pending().await,
         }

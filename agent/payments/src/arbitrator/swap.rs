@@ -105,7 +105,8 @@ impl SwapStatus {
     }
 }
 
-/// The balance of a swap channel in the history, unless it is paid out.
+/// Returns the balance of a swap channel from the history as an open contract, or `None` if the balance has been paid
+/// out.
 pub(super) fn open_contract(state: &StateTx<'_>, closed: ClosedChannel) -> Option<OpenContract> {
     let channel = swap_channel::find(state, &closed.id).filter(|channel| !channel.is_closed)?;
     let (dispute, times) = (channel.dispute?, Times::read(state, 0));

@@ -42,7 +42,7 @@ impl<M: GuardedMember> Informer<M> {
                 let (id, guard) = (hex::encode(channel_id(&self.params)), self.guard.name());
                 tracing::warn!("payment channel {id} is not guarded by {guard}: {error}");
             }
-            // Neither error is a confirmation: the guard has a different state, so read it immediately.
+            // Both errors mean that the guard has a different state, so read the guard's state immediately.
             let differs = matches!(error, PublishError::Stale | PublishError::Conflict);
             must_compare |= differs;
             if !differs || logged.as_ref() == Some(&error) {
@@ -85,7 +85,7 @@ impl<M: GuardedMember> Informer<M> {
     /// Returns Ok when the payment channel is closed.
     async fn inform(&mut self) -> Result<(), PublishError> {
         let (guard, params) = (&self.guard, &self.params);
-        // Watching starts with version 0, which a guard accepts even while it can confirm nothing.
+        // Start watching with version 0, which a guard accepts even while it cannot confirm updates.
         let first = |sub: Option<Sub>| SignedState {
             params: params.clone(),
             sub,

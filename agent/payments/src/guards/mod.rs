@@ -28,7 +28,8 @@ use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
 
 /// How long payments wait for a remote guard if they are allowed to proceed without one.
 const GUARD_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long signing waits for the comparison with all guards before it proceeds with one guard or, if allowed, none.
+/// How long signing waits for the record to be compared with all guards. After this timeout one guard is sufficient, or
+/// no guard if the settings allow that.
 pub(crate) const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The organisation under which the watcher stores applications' records. It cannot collide, because MSP IDs are never
@@ -104,8 +105,8 @@ struct GuardStatus {
 }
 
 impl GuardStatus {
-    /// Returns whether this guard's confirmation counts. The partner would not defend the member against itself, so it
-    /// counts only if it is the only guard.
+    /// Returns whether this guard's confirmation counts. The partner would not defend the member against the partner's
+    /// own actions, so the partner's confirmation counts only if there is no other guard.
     fn counts(&self, all: &[Self]) -> bool {
         !self.is_partner || all.len() == 1
     }
@@ -144,7 +145,8 @@ impl Guards {
         let id = channel_id(&params);
         let subs = subs.into_iter();
         let subs = subs.filter_map(|shown| Some((sub_id(&id, shown.sub.as_ref()?), shown)));
-        // Everything is sent again: the guard may have been replaced, or the agent stopped before it was confirmed.
+        // Send all states again, because the guard may have been replaced, or the agent may have stopped before the
+        // guard confirmed them.
         let first = WantedStates {
             number: 1,
             ledger: record.complete.clone(),
@@ -199,7 +201,8 @@ impl Guards {
 }
 
 impl GuardedChannel {
-    /// Starts the local watcher with the member's states. The watcher does not persist them, so it may have older ones.
+    /// Starts the local watcher with the member's states. The watcher does not persist these states, so its own record
+    /// may be older.
     pub(super) async fn begin(&self, ledger: Option<&Signed>, subs: &[ShownSub]) -> Result<(), PublishError> {
         let first = self.state_of(None, ledger.cloned());
         match self.own.start_watching_ledger_channel(Ct::new(), first).await {
@@ -243,8 +246,8 @@ impl GuardedChannel {
         }
     }
 
-    /// Returns when a guard has the preimage of an incoming lock, which it reveals unless the lock is settled
-    /// otherwise.
+    /// Returns once a guard has the preimage of an incoming lock. The guard reveals the preimage unless the lock is
+    /// settled in another way.
     pub(super) async fn preimage(&self, preimage: Preimage) -> Result<(), PublishError> {
         self.own.preimage(Ct::new(), self.id.clone(), preimage).await?;
         let change = |wanted: &mut WantedStates| {
@@ -268,7 +271,7 @@ impl GuardedChannel {
         !self.elsewhere.is_empty() && self.without == WithoutGuard::Wait
     }
 
-    /// Whether a remote guard has confirmed the newest states, where that is needed.
+    /// Returns true if a remote guard has confirmed the newest states, or if no confirmation is required.
     pub(super) fn is_confirmed(&self) -> bool {
         let number = self.wanted.borrow().number;
         !self.needs_confirmation() || GuardStatus::any_confirms(&self.statuses.borrow(), number)
@@ -304,7 +307,7 @@ impl GuardedChannel {
     pub(super) async fn compared(&self) {
         let mut statuses = self.statuses.subscribe();
         while !self.is_compared() {
-            // `self` keeps the sender.
+            // Waiting cannot fail, because `self` keeps the sender alive.
             if Instant::now() < self.comparison_deadline {
                 let _ = timeout_at(self.comparison_deadline, statuses.changed()).await;
             } else if !self.is_compared() {
@@ -419,7 +422,7 @@ async fn start(guard: &dyn Watcher, first: SignedState) -> Result<StatesPub, Pub
     Ok(states)
 }
 
-/// Ignores a stale state: the local watcher shares the member's disk, so it may have a newer one.
+/// Ignores a stale-state error, because the local watcher shares the member's disk and may have a newer state.
 fn accept(published: Result<(), PublishError>) -> Result<(), PublishError> {
     match published {
         Err(PublishError::Stale) => Ok(()),

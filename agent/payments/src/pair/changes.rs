@@ -100,7 +100,7 @@ pub(super) fn count(state: &mut LedgerState, request: &Request) -> Option<()> {
     (request.number == *done + 1).then(|| *done = request.number)
 }
 
-/// The state after `complete` with these requests. None if they do not apply.
+/// Returns the state that results from applying the requests to `complete`, or `None` if they cannot be applied.
 pub fn next_state(complete: &LedgerState, requests: &[Request]) -> Option<LedgerState> {
     let mut next = complete.clone();
     next.version += 1;

@@ -50,8 +50,8 @@ pub struct Pair {
     subs: BTreeMap<Id, Series>,
 }
 
-/// The effects of an event in a payment channel or sub-channel. The record must be durable before any of them is
-/// carried out.
+/// The effects of an event in a payment channel or sub-channel. The record must be durable before any effect is carried
+/// out.
 #[derive(Debug, Default)]
 pub struct Step {
     /// The record has changed.

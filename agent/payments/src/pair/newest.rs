@@ -4,9 +4,9 @@
 //! restored member: Recall ──> partner ──Newest──> the highest version of each state is kept
 //! ```
 //!
-//! Such a member stops signing, because it cannot find out which states carry only its own signature. The same applies
-//! to a member whose records are an unmarked old copy: it asks once after each start, and detects its own signature on
-//! an unknown state.
+//! A restored member stops signing, because it cannot find out which states carry only its own signature. A member
+//! whose records are an unmarked old copy also stops signing. To detect that case, each member asks its partner once
+//! after each start and checks for its own signature on an unknown state.
 
 use super::{Pair, Step, Steps};
 use crate::wire::payments::pair_message::Kind;

@@ -57,7 +57,8 @@ impl Payments {
         Ok(())
     }
 
-    /// The index entry of a hash that is kept `extra` longer than [`RETENTION`]. Storing a preimage must not wait for the gate.
+    /// Returns the index entry for a hash whose retention is [`RETENTION`] plus `extra`. Storing a preimage must not
+    /// wait for the gate.
     fn index_entry(&self, hash: &Hash, extra: Duration) -> Writes {
         let (beat, value) = match self.gate().check().map(|_current| self.beat_after(extra)) {
             Ok(Ok(beat)) => (beat, Vec::new()),
@@ -158,7 +159,7 @@ impl Payments {
                 return Ok(());
             };
             from = key(&[&newest[..], &[0]]);
-            // The retention is counted in beats, as expiries are, so a fast clock is no reason to wait.
+            // Retention and expiries are both counted in beats, so there is no need to wait if the clock runs fast.
             self.gate().synced().await;
             self.forget_unlocked(old).await?;
         }

@@ -57,7 +57,7 @@ impl Payments {
         }
     }
 
-    /// Starts the next action for each hash. After an error this is repeated with the next block.
+    /// Starts the next action for each hash. After an error, the check is repeated at the next block.
     fn check_all(&self, mut hashes: BTreeSet<Hash>, next_event: &mut u64) -> Result<(), StoreError> {
         if self.0.locks.is_empty() {
             *next_event = self.0.replica.position().borrow().next_event;
@@ -194,7 +194,7 @@ impl Payments {
             }
             LockAction::PassOn => {
                 self.current().await?;
-                // Set first, so the payment is never forwarded twice.
+                // Record the failure reason before forwarding, so that the payment is never forwarded twice.
                 self.0
                     .locks
                     .note_return(hash, "the next hop cancelled the payment");

@@ -33,7 +33,7 @@ pub struct Facts {
     pub revealed: Option<u64>,
     /// This member has the preimage.
     pub is_known: bool,
-    /// Asset and amount of this member's invoice with the hash, unless that has expired.
+    /// Asset and amount of this member's invoice with the hash, unless the invoice has expired.
     pub invoice: Option<(String, u64)>,
     /// The latest expiry of an outgoing lock with the hash.
     pub outgoing: Option<u64>,

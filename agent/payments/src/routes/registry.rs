@@ -134,7 +134,8 @@ impl Locks {
         }
     }
 
-    /// Registers this member's own payment. False if it is already pending; `payer` gets its result in both cases.
+    /// Registers this member's own payment. Returns false if the payment is already pending. In both cases, `payer`
+    /// receives the result of the payment.
     pub fn begin_paying(
         &self,
         hash: &Hash,

@@ -11,8 +11,8 @@ use crate::wire::swaps::Offer;
 use state::modules::settlement::states::Id;
 use state::wire::settlement::Part;
 
-/// How long an acceptance is valid. The partner's agent responds automatically, so a longer time would only extend its
-/// option to back out.
+/// How long an acceptance is valid. The partner's agent responds automatically, so a longer period would only give the
+/// partner more time to back out.
 const ACCEPT_TIME: Duration = Duration::from_secs(15);
 
 pub(super) fn now_ms() -> u64 {

@@ -59,7 +59,7 @@ impl ChannelArbitrator {
             version: seen.ledger.version,
             locks: seen.ledger.locks.clone(),
         };
-        // The old resolvers must not write after this.
+        // Stop the old resolvers first, because they must not write to the log after their contracts are replaced.
         self.resolvers.shutdown().await;
         self.log.log_close(&locks, &resolvers).await?;
         self.logged = Some(locks.version);

@@ -50,7 +50,7 @@ pub(super) type QueuedCommand = Box<(Command, Answer)>;
 
 pub(super) struct ChannelArbitrator {
     id: Id,
-    /// Read at startup, because the member deletes it at payout.
+    /// Read at startup, because the member deletes the payment channel's record at payout.
     partner_name: String,
     shared: Arc<Shared>,
     watcher: ChainWatcher,

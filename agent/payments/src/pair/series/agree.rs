@@ -56,8 +56,8 @@ pub struct Incoming {
 }
 
 impl Series {
-    /// Checks that a valid request cannot cause this member a loss. The authenticity of its own requests is checked
-    /// separately.
+    /// Checks that a valid request cannot cause this member a loss. The authenticity of this member's own requests is
+    /// checked separately.
     pub(super) fn validate(&self, request: &Request, outside: &PairContext) -> Result<(), Verdict> {
         let change = request.change.as_ref().ok_or(Verdict::Bad)?;
         if let Change::SettleSub(settle) = change {
@@ -75,7 +75,8 @@ impl Series {
                 if is_own {
                     self.validate_outgoing(lock, about)
                 } else {
-                    // If this member pays under the same hash, the preimage may be its receipt, which it keeps.
+                    // If this member has an outgoing payment with the same hash, the preimage may be the receipt for
+                    // that payment, and the member keeps its receipts.
                     check(about.outgoing.is_none(), Verdict::Used)?;
                     // There must be time to use the preimage.
                     let is_in_time = lock.expiry >= outside.now + outside.delay + 2;
@@ -128,7 +129,7 @@ impl Series {
         check(is_covered, Verdict::Unsafe)
     }
 
-    /// The payer settles if it has the preimage, and enough time to use it itself.
+    /// The payer settles a lock only if the payer has the preimage and enough time to claim its own incoming lock.
     fn validate_settle(&self, hash: &Hash, about: &HashFacts, outside: &PairContext) -> Result<(), Verdict> {
         let expiry = self.expiry(hash).ok_or(Verdict::Unknown)?;
         if !about.is_known {
@@ -143,7 +144,8 @@ impl Series {
         check(is_in_time, Verdict::Late)
     }
 
-    /// The recipient cancels only if no one can still claim funds from it with the same hash.
+    /// The recipient cancels a lock only if no other member can still claim funds from the recipient with the same
+    /// hash.
     fn validate_cancel(&self, hash: &Hash, about: &HashFacts, outside: &PairContext) -> Result<(), Verdict> {
         let expiry = self.expiry(hash).ok_or(Verdict::Unknown)?;
         let is_alive = |expiry: u64| outside.now < expiry || about.revealed.is_some_and(|beat| beat < expiry);

@@ -8,7 +8,7 @@ use crate::wire::payments::{Ask, Propose, Refuse, Request, Sign};
 use state::wire::settlement::{LedgerState, Part, Signed};
 
 impl Series {
-    /// Sends requests that the leader does not have yet, as many as it accepts at a time.
+    /// Sends the requests that the leader does not have yet, up to the number that the leader accepts at a time.
     pub(super) fn ask(&mut self) -> Step {
         let last = self.complete.follower_done + MAX_BATCH_SIZE as u64;
         let open = &self.record.open;

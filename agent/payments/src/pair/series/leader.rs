@@ -19,7 +19,7 @@ struct Proposal {
 }
 
 impl Series {
-    /// Proposes the next state, unless one waits for a signature or the last one is final.
+    /// Proposes the next state, unless a proposed state is awaiting a signature or the latest state is final.
     pub(super) fn propose(&mut self, outside: &PairContext) -> Step {
         let is_idle = self.record.open.is_empty() && self.asked.is_empty();
         if self.record.half.is_some() || self.is_over() || is_idle || outside.is_settling {
@@ -63,8 +63,8 @@ impl Series {
         next
     }
 
-    /// Adds one member's requests up to the first that needs a state of its own. Returns that request if it closes the
-    /// payment channel.
+    /// Adds one member's requests, stopping at the first request that needs a separate state. Returns that request if
+    /// it closes the payment channel.
     fn gather<'a>(
         &self,
         requests: impl Iterator<Item = &'a Request>,
@@ -171,7 +171,8 @@ impl Series {
         true
     }
 
-    /// Puts the follower's requests of a refused state back into the queue. The leader's own are in the record.
+    /// Puts the follower's requests from a refused state back into the queue. The leader's own requests are still in
+    /// the record.
     fn wait_again(&mut self, changes: Vec<Request>) {
         let of_follower = changes
             .into_iter()
@@ -268,8 +269,8 @@ impl Series {
     }
 }
 
-/// Adds the current balances to a request that settles a sub-channel. None for other requests, and while a state of the
-/// sub-channel is half-signed.
+/// Adds the current balances to a request that settles a sub-channel. Returns `None` for other requests, and while a
+/// state of the sub-channel is half-signed.
 fn to_settle(request: &Request, outside: &PairContext) -> Option<Request> {
     let Some(Change::SettleSub(settle)) = request.change.as_ref().filter(|_| !request.is_refused()) else {
         return None;

@@ -19,7 +19,8 @@ use state::modules::swap_channel::Agreement;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{AdjudicatorEvent, Balances, Concluded, Opened, Registered};
 
-/// Members choose versions freely, so they are capped to let readers increment any event number without overflow.
+/// Maximum version used in event numbers. Members choose versions freely, so the cap ensures that readers can increment
+/// any event number without overflow.
 const NUMBERED_VERSION_MAX: u64 = u64::MAX - 3;
 
 /// An event of a multi-ledger channel.

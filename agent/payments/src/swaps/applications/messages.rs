@@ -57,7 +57,8 @@ impl MultiLedgerWatcher {
             permit: Bytes::new(),
         };
         let mut codes = self.submit(ct, &agreement, Kind::Register(register)).await?;
-        // The watcher may have been faster: it registers a final state, and copies a request, as soon as it has one.
+        // The watcher may have submitted the message first, because it immediately registers any final state and copies
+        // any close request.
         codes.retain(|code| *code != Code::Late);
         Ok(first_rejection(codes))
     }

@@ -62,8 +62,9 @@ impl MultiLedgerWatcher {
         states.collect()
     }
 
-    /// Stores a complete state of a multi-ledger channel, if both ledgers would still accept it. Any other state is not stored:
-    /// it might reach only one ledger. The check is repeated after the write, so a state can be stored despite an error.
+    /// Stores a complete state of a multi-ledger channel if both ledgers would still accept the state. Otherwise the
+    /// state is not stored, because it might reach only one ledger. The check is repeated after the write, so a state
+    /// can be stored despite an error.
     pub async fn publish(
         &self,
         ct: Ct,
@@ -125,7 +126,8 @@ impl MultiLedgerWatcher {
         self.0.watched(&(id.clone(), None))
     }
 
-    /// Runs `work` to completion even if the caller cancels, so that memory and disk agree. None if the caller has cancelled.
+    /// Runs `work` to completion even if the caller cancels, so that memory and disk agree. Returns `None` if the
+    /// caller has cancelled.
     async fn complete<T: Send + 'static>(
         &self,
         ct: Ct,
@@ -209,7 +211,7 @@ impl MultiLedgerWatcher {
         ))
     }
 
-    /// The watcher of the ordering channel that a payment channel names.
+    /// Returns the watcher for the ordering channel that is specified in a payment channel's params.
     fn watcher_for(&self, state: &SignedState) -> Result<local::Watcher, WatchError> {
         let ledger = self
             .0
@@ -235,7 +237,7 @@ impl MultiLedgerWatcher {
     }
 }
 
-/// None if the params, the state or the permit are invalid.
+/// Returns the agreement, or `None` if the params, the state or the permit are invalid.
 fn check(first: &MultiLedgerState) -> Option<Agreement> {
     let agreement = first.agreement()?;
     let is_permit = first.permit.is_empty()
