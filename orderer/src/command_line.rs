@@ -4,7 +4,7 @@
 //! |---|---|
 //! | 0 | clean shutdown, or the requested output was printed |
 //! | 1 | invalid command line or configuration, or a listener cannot start |
-//! | 2 | the node's identity, its data folder, or the logging spec or format; SIGQUIT |
+//! | 2 | invalid node identity, data folder, logging spec or logging format; or SIGQUIT |
 //! | 143, 130 | a second SIGTERM or SIGINT before shutdown finished |
 
 use std::path::PathBuf;
@@ -162,7 +162,7 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
         Command::Doctor(arguments) => return Ok(doctor::run(&arguments, environment)),
         Command::Quickstart(_) if environment.contains_key(config::FILE_FLAG) => {
             return Err(
-                Failure::new("quickstart creates its own settings, so it takes no --config")
+                Failure::new("quickstart does not accept --config, because it generates its own settings")
                     .hint("choose its folder with --dir"),
             );
         }

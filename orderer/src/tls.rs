@@ -19,7 +19,7 @@ const KNOWN_BY_KEY: &str = "until then the old certificate is presented to other
 /// The certificates of the gRPC listeners, and of calls to other orderers.
 #[derive(Clone, Debug, Default)]
 pub struct OwnPairs {
-    /// The general listener; none without TLS.
+    /// The key pair of the general listener, or `None` if TLS is disabled.
     pub general: Option<Arc<OwnPair>>,
     /// The separate cluster listener, if there is one.
     pub cluster: Option<Arc<OwnPair>>,
@@ -28,7 +28,7 @@ pub struct OwnPairs {
 }
 
 impl OwnPairs {
-    /// Reads the files that the settings name.
+    /// Reads the certificate and key files specified in the settings.
     pub fn read(general: &General) -> Result<Self, TlsError> {
         let listener = general.cluster.listener.as_ref();
         let known = |files| OwnPair::known_by_key(files, KNOWN_BY_KEY).map(Arc::new);
@@ -42,7 +42,7 @@ impl OwnPairs {
             client: None,
         };
         if let Some(files) = &general.cluster.client {
-            // Usually one pair is used for both; it is logged once.
+            // The server and the client usually use the same key pair. Share it so that it is logged only once.
             let same = pairs.for_orderers().filter(|pair| pair.files() == files).cloned();
             pairs.client = Some(same.map_or_else(|| known(files.clone()), Ok)?);
         }

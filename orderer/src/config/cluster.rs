@@ -28,7 +28,7 @@ pub struct ClusterSettings {
     pub replication: Replication,
     /// Remaining validity at which certificates of other orderers cause a warning. Default 168 h.
     pub certificate_warning_time: Duration,
-    /// `General.Backoff`. Without any of its keys: the defaults of gRPC.
+    /// Section `General.Backoff`. The gRPC defaults apply if none of its keys is set.
     pub backoff: Backoff,
 }
 
@@ -68,7 +68,8 @@ pub struct Backoff {
 pub struct Consensus {
     /// Folder of the consenter's log, created at start. Default `etcdraft/wal` below `FileLedger.Location`.
     pub wal_dir: PathBuf,
-    /// Folder of its checkpoints, created at start. Default `etcdraft/snapshot` below `FileLedger.Location`.
+    /// Folder of the consenter's checkpoints, created at startup. Default `etcdraft/snapshot` below
+    /// `FileLedger.Location`.
     pub snap_dir: PathBuf,
     /// How long a member without a leader waits before it asks whether it was removed. Default 10 min.
     pub eviction_suspicion: Duration,

@@ -8,7 +8,7 @@ use settings::table::{Base, Key, Kind, Table, ignored, ignored_beside, key, or_z
 /// Sections in which unknown keys only cause a warning, because Fabric accepts any key there.
 const OPEN_SECTIONS: &[&str] = &["Consensus", "General.BCCSP"];
 
-/// Keys and sections of earlier versions: refused, with advice.
+/// Keys and sections from earlier versions. They are rejected with the advice listed here.
 const REMOVED: &[(&str, &str)] = &[
     ("Kafka", "Kafka ordering was removed in v3; delete the section"),
     ("RAMLedger", "the ledger is always on disk; delete the section"),

@@ -112,14 +112,14 @@ pub struct General {
     pub authentication: Authentication,
     /// The meaning of SUCCESS for a Broadcast client. Default [`Acknowledge::Accepted`].
     pub acknowledge: Acknowledge,
-    /// Limits the rate of each client; none: no limit.
+    /// Per-client rate limit, or `None` if clients are not limited.
     pub throttling: Option<Throttling>,
     /// Limits of each listener. Defaults: 10,000 connections, 1024 handshakes, 1024 calls per connection, 10 s to
     /// receive the request headers.
     pub limits: Limits,
-    /// Stops intake before a disk is full; none: only when it is full.
+    /// Stops intake before a disk is full. If `None`, intake stops only when a disk is full.
     pub disk_guard: Option<DiskGuard>,
-    /// How often TLS files are checked for changes; none: only on SIGHUP. Default 10 s.
+    /// How often TLS files are checked for changes. If `None`, they are reloaded only on SIGHUP. Default 10 s.
     pub cert_reload_interval: Option<Duration>,
     /// How long an envelope waits for a leader before it is rejected. If `None`, this is derived from the channel's
     /// election timeout.
@@ -128,7 +128,7 @@ pub struct General {
     pub cut_when_idle: bool,
     /// Section `Cluster`: connections to other orderers.
     pub cluster: ClusterSettings,
-    /// Section `Tracing`; none without an endpoint.
+    /// Section `Tracing`, or `None` if no endpoint is set.
     pub tracing: Option<Tracing>,
 }
 
@@ -141,7 +141,7 @@ pub struct Tracing {
     pub sample_ratio: f64,
 }
 
-/// Section `General.Throttling` with a `Rate`.
+/// Section `General.Throttling`, present only if `Rate` is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Throttling {
     /// Total envelopes per second, divided equally among the clients. Always positive.
@@ -168,9 +168,9 @@ pub struct Bccsp {
     pub hash: String,
     /// 256 or 384.
     pub security_bits: u32,
-    /// Folder with private keys; none: `<LocalMSPDir>/keystore`.
+    /// Folder containing the private keys. If `None`, `<LocalMSPDir>/keystore` is used.
     pub key_store: Option<PathBuf>,
-    /// With `Default: PKCS11`: the token that has the key. No file is used then.
+    /// The token that stores the key when `Default` is `PKCS11`. No key file is used in that case.
     pub pkcs11: Option<sdk::pkcs11::Pkcs11Config>,
 }
 
@@ -201,7 +201,7 @@ pub struct FileLedger {
     pub check_rate: u64,
     /// Size at which a file of blocks is closed. Default 64 MB.
     pub segment_bytes: u64,
-    /// The blocks of each channel that stay on the disk; none: all.
+    /// The range of each channel's blocks to keep on disk. If `None`, all blocks are kept.
     pub retain: Option<Window>,
     pub archive: Option<ArchiveLocation>,
 }
@@ -234,9 +234,9 @@ pub struct ChannelParticipation {
 /// Section `Debug`: folders for copies of requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Debug {
-    /// Copies of envelopes to Broadcast; none: no copies.
+    /// Folder for copies of Broadcast envelopes, or `None` to save no copies.
     pub broadcast_trace: Option<PathBuf>,
-    /// Copies of requests to Deliver; none: no copies.
+    /// Folder for copies of Deliver requests, or `None` to save no copies.
     pub deliver_trace: Option<PathBuf>,
 }
 

@@ -40,7 +40,7 @@ impl FromStr for Window {
         let number: u64 = digits.parse().map_err(|_| expected)?;
         let times = |factor: u64| number.checked_mul(factor).ok_or(expected);
         match unit.trim().to_ascii_lowercase().as_str() {
-            _ if number == 0 => Err("0 would keep nothing; leave it empty to keep everything"),
+            _ if number == 0 => Err("a value of 0 would retain no blocks; leave the setting empty to retain all blocks"),
             "kb" => times(1 << 10).map(Self::Bytes),
             "mb" => times(1 << 20).map(Self::Bytes),
             "gb" => times(1 << 30).map(Self::Bytes),
@@ -71,7 +71,7 @@ pub enum ArchiveLocation {
     Bucket {
         cloud: Cloud,
         name: String,
-        /// Without slashes at its ends; may be empty.
+        /// The object name prefix, without leading or trailing slashes. May be empty.
         prefix: String,
     },
 }
@@ -116,12 +116,13 @@ impl ArchiveLocation {
         let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if rest.contains(['?', '#']) {
             return Err(
-                "the URL takes no options; set variables such as AWS_REGION and AWS_ENDPOINT instead",
+                "the URL must not contain options; set variables such as AWS_REGION and AWS_ENDPOINT instead",
             );
         }
         if name.contains(['@', ':']) {
             return Err(
-                "the URL takes neither a host nor credentials; set variables such as AWS_ENDPOINT and AWS_ACCESS_KEY_ID instead",
+                "the URL must not contain a host or credentials; set variables such as AWS_ENDPOINT and \
+                 AWS_ACCESS_KEY_ID instead",
             );
         }
         if name.is_empty()

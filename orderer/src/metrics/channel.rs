@@ -12,7 +12,8 @@ use super::families::Families;
 use ::metrics::family::{Family, Instrument};
 use ::metrics::instrument::{Counter, Gauge, Histogram, to_f64};
 
-/// Label for channels that this node does not have: clients may name any.
+/// Label for channels that do not exist on this node. A fixed label is needed because clients can send any channel
+/// name.
 pub const UNKNOWN: &str = "unknown";
 
 /// The type in an envelope's header, as a label. Unknown types are `unknown`.
@@ -246,7 +247,7 @@ impl ChannelMetrics {
         })
     }
 
-    /// Counts a refusal. Looked up each time.
+    /// Counts a rejected envelope. The series is looked up on each call.
     pub fn refused(&self, reason: &'static str) {
         self.member(&self.families.ordain.envelopes.refused, &[reason])
             .inc();

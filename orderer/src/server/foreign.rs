@@ -61,7 +61,7 @@ fn find_log(wal_dir: &Path, snap_dir: &Path) -> io::Result<Option<PathBuf>> {
     }
 }
 
-/// A file with this suffix in a folder of `root`.
+/// Finds a file with this suffix in the direct subfolders of `root`.
 fn find_below(root: &Path, suffix: &str, is_it: impl Fn(&Path) -> bool) -> io::Result<Option<PathBuf>> {
     for channel in entries(root)? {
         let ends_so = |path: &PathBuf| path.to_string_lossy().ends_with(suffix);

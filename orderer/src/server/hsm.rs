@@ -1,5 +1,5 @@
-//! Hands Raft's leadership to other nodes while this node's HSM fails. A leader that writes no blocks would soon stop its
-//! channel.
+//! Transfers Raft leadership to other nodes while this node's HSM is failing. A leader that cannot write blocks would
+//! soon stall its channel.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -47,7 +47,7 @@ impl<'a> PairOnDisk<'a> {
 }
 
 impl KeyRotation {
-    /// Server and client pair; none if this node cannot talk to other orderers.
+    /// Returns the server and client key pairs, or `None` if this node cannot communicate with other orderers.
     fn pairs(&self) -> Result<Option<[PairOnDisk<'_>; 2]>, KeyError> {
         let Some((server, client)) = self.own.for_orderers().zip(self.own.client.as_ref()) else {
             return Ok(None);

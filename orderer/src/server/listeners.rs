@@ -36,7 +36,7 @@ pub(super) struct RunningListener {
     pub(super) name: &'static str,
     pub(super) acceptor: Acceptor,
     pub(super) address: std::net::SocketAddr,
-    /// A task for each connection; none if they are not counted.
+    /// Tracks one task per connection, or `None` if connections are not counted.
     pub(super) connections: Option<TaskTracker>,
     pub(super) serving: JoinHandle<()>,
 }
@@ -96,7 +96,7 @@ pub(super) fn trace(
     started.transpose().map_err(RunError::Runtime)
 }
 
-/// The Deliver service of a listener with this TLS.
+/// Creates the Deliver service for a listener with the given TLS settings.
 fn deliver(
     config: &Config,
     manager: &Arc<Manager>,

@@ -1,8 +1,9 @@
 //! Reads this node's certificate and key from its MSP folder.
 //!
-//! The certificate is the first in `signcerts/`, which may have other files too. The key is the file in `keystore/`
-//! that belongs to it, under any name (`docs/spec/dropin.md` §1.2), unless `General.BCCSP` names a token. An
-//! expired certificate still signs; `expiry` warns of it.
+//! The node uses the first certificate in `signcerts/`, which may also contain other files. The key is the file in
+//! `keystore/` that matches the certificate, regardless of its name (`docs/spec/dropin.md` §1.2), unless
+//! `General.BCCSP` specifies a token. An expired certificate is still used for signing; the `expiry` module logs a
+//! warning.
 
 use std::fs;
 use std::io;

@@ -122,7 +122,7 @@ impl Telemetry {
         self.0.blocks.lock().is_undelivered(channel, number)
     }
 
-    /// Ends a trace: the envelope is in this block, or lost.
+    /// Ends a trace with the number of the envelope's block, or with the reason why the envelope was lost.
     pub fn finish(
         &self,
         trace: &EnvelopeTrace,
@@ -139,7 +139,7 @@ impl Telemetry {
         }
     }
 
-    /// Ends the trace of an envelope that is in no block.
+    /// Ends the trace of an envelope that was not included in a block.
     pub fn refused(&self, trace: &EnvelopeTrace, channel: &str, reason: &str) {
         self.export(trace.failed(channel, reason, SystemTime::now()));
     }

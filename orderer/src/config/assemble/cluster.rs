@@ -115,7 +115,8 @@ fn cluster_client(
         }
         _ if own_listener => {
             let what = format!(
-                "with a cluster listener, {} must be set as well: this node uses it to call other orderers",
+                "{} must also be set when a cluster listener is configured: this node needs them to connect \
+                 to other orderers",
                 CLIENT_KEYS.join(" and ")
             );
             assembly.problem(LISTENER_KEYS[0], what);

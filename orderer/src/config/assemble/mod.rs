@@ -101,8 +101,8 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
         .nth(2)
         .is_some_and(|authority| authority.contains('@'))
     {
-        let what = "General.Tracing.Endpoint contains a login, which the node does not send; remove it, and use a local \
-             collector that authenticates to the remote one";
+        let what = "General.Tracing.Endpoint contains credentials, which the node does not send; remove them, and use a \
+             local collector that authenticates to the remote collector";
         assembly.problem("General.Tracing.Endpoint", what.to_owned());
         return None;
     }
@@ -126,7 +126,7 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     })
 }
 
-/// v3 supports only `none`. A file with another method expects a system channel.
+/// Checks the bootstrap method. Fabric v3 supports only `none`; any other method implies a system channel.
 fn check_bootstrap(assembly: &mut Assembly<'_>) {
     let method = assembly.values.text("General.BootstrapMethod");
     if method != "none" {
@@ -136,7 +136,8 @@ fn check_bootstrap(assembly: &mut Assembly<'_>) {
         );
         assembly.problem("General.BootstrapMethod", what);
     }
-    // The name of this key before 2.0. Some Compose files still set it and expect a channel.
+    // `GenesisMethod` is the name that this key had before Fabric 2.0. Some Compose files still set it and expect the
+    // node to start with a channel.
     let former = assembly.values.text("General.GenesisMethod");
     if !["", "none"].contains(&former) {
         assembly.warn(format!(

@@ -114,7 +114,8 @@ impl Bucket {
         }
     }
 
-    /// Modes below the number of clients are conditional PUTs. The others are for servers without them.
+    /// Uploads an object. A `mode` below the number of clients uses a conditional PUT. Higher modes are for servers
+    /// that do not support conditional PUTs.
     fn upload(&self, mode: usize, path: &Path, bytes: &Bytes) -> io::Result<()> {
         let put_mode = if mode < self.clients.len() {
             PutMode::Create
@@ -199,7 +200,7 @@ impl Bucket {
     }
 }
 
-/// `source` of an `io::Error` skips the error that it wraps.
+/// Returns the cause of `error`. `io::Error` needs special handling because its `source` skips the wrapped error.
 fn cause_of<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
     match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
         Some(wrapped) => Some(wrapped),

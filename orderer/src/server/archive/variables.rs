@@ -121,7 +121,7 @@ pub fn has_endpoint(cloud: Cloud, environment: &Environment) -> bool {
     environment.contains_key(Names::of(cloud).endpoint(environment))
 }
 
-/// Clients of one bucket. Those after the first differ only in how they upload.
+/// Builds the clients of a bucket. The clients differ only in how they upload objects.
 pub(super) fn clients(
     cloud: Cloud,
     bucket: &str,
@@ -282,7 +282,7 @@ fn check_endpoint(value: &str, is_plain_allowed: bool, names: &Names) -> Result<
     }
 }
 
-/// The spellings that `object_store` accepts.
+/// Parses a boolean, accepting the same values as `object_store`.
 fn flag(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "1" | "true" | "on" | "yes" | "y" => Some(true),

@@ -43,7 +43,7 @@ impl Guard {
         self.is_low
     }
 
-    /// Decides from the folders whose free space is known.
+    /// Decides whether to stop or resume intake, based on the folders whose free space is known.
     pub fn look(&mut self, data_folders: &[DataFolder]) -> GuardStep {
         let Some(least) = data_folders
             .iter()

@@ -102,7 +102,7 @@ impl GuardTask {
             GuardStep::Resume => {
                 self.space.set_low(None);
                 self.stepped_aside = None;
-                tracing::info!(target: LOGGER, "intake resumes: there is space on the disks again");
+                tracing::info!(target: LOGGER, "intake resumes: enough disk space is available again");
             }
             GuardStep::Nothing => {}
         }

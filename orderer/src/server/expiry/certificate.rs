@@ -52,7 +52,7 @@ pub struct ExpiringCertificate {
 }
 
 impl ExpiringCertificate {
-    /// Reads a certificate in DER; none if it cannot be read.
+    /// Parses a DER-encoded certificate. Returns `None` if it is invalid.
     pub fn of(role: Role, place: String, der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         Some(Self {
@@ -65,7 +65,7 @@ impl ExpiringCertificate {
         })
     }
 
-    /// Remaining validity at `now`; none once it has expired.
+    /// Returns the remaining validity at `now`, or `None` if the certificate has expired.
     pub fn left(&self, now: SystemTime) -> Option<Duration> {
         let left = self.seconds_left(now);
         u64::try_from(left)

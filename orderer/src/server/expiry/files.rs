@@ -105,7 +105,7 @@ fn every(role: Role, file: &Path) -> Vec<ExpiringCertificate> {
         .collect()
 }
 
-/// The files of a folder by name; none if it is absent.
+/// Returns the files in a folder, sorted by name. The list is empty if the folder does not exist.
 fn files_of(folder: &Path) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(folder) else {
         return Vec::new();

@@ -74,7 +74,7 @@ struct ExpiryTask {
 }
 
 impl ExpiryTask {
-    /// False once the channels are dropped.
+    /// Logs the warnings that are due. Returns false once the channels have been dropped.
     fn check(&mut self) -> bool {
         let Some(manager) = self.manager.upgrade() else {
             return false;

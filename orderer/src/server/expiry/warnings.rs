@@ -43,7 +43,8 @@ impl ExpiryWarnings {
         warnings
     }
 
-    /// A clock that was set back makes a warning due, too.
+    /// Returns whether the certificate has had no warning yet, or the repeat interval has passed since the last
+    /// warning.
     fn is_news(&self, certificate: &ExpiringCertificate, now: SystemTime) -> bool {
         let warned = self
             .warned
@@ -57,7 +58,7 @@ impl ExpiryWarnings {
             return Some(format!("The {certificate} is not valid yet"));
         }
         let Some(left) = certificate.left(now) else {
-            return Some(format!("The {certificate} has expired on {}", certificate.end()));
+            return Some(format!("The {certificate} expired on {}", certificate.end()));
         };
         (left <= self.threshold).then(|| {
             let days = left.as_secs() / DAY_SECONDS;

@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::server::expiry::files::listeners;
 use crate::tls::files::certificates;
 
-/// A warning for each listener with such a certificate.
+/// Returns a warning for each listener whose certificate has no subject alternative name.
 pub(super) fn certificates_without_names(config: &Config) -> Vec<Finding> {
     let nameless = listeners(config)
         .into_iter()

@@ -54,7 +54,7 @@ impl Report {
         &self.diagnosis.findings
     }
 
-    /// Whether no fault keeps the node from starting.
+    /// Returns true if no finding prevents the node from starting.
     pub fn would_start(&self) -> bool {
         self.diagnosis.count(Severity::Problem) == 0
     }

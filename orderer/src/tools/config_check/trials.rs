@@ -123,7 +123,7 @@ fn signature(identity: &SigningIdentity, label: &str) -> Finding {
     let began = Instant::now();
     match identity.try_sign(b"how long does it take?") {
         Ok(_) => ok(format!(
-            "General.BCCSP.PKCS11: token {label:?} has signed in {:.1} ms",
+            "General.BCCSP.PKCS11: token {label:?} created a signature in {:.1} ms",
             began.elapsed().as_secs_f64() * 1000.0
         )),
         Err(error) => problem(Code::HsmFailing, format!("General.BCCSP.PKCS11: {error}")),

@@ -59,7 +59,7 @@ pub(super) enum AccessError {
     Timeout(#[from] tokio::time::error::Elapsed),
 }
 
-/// Checks the channels of `blocks`, or else of the running node.
+/// Checks the channels in `blocks`, or the channels of the running node if `blocks` is empty.
 pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding> {
     let mut status = NodeStatus::default();
     let (configs, mut findings) = if blocks.is_empty() {
@@ -269,7 +269,8 @@ fn own_standing(config: &Config, bundle: &Bundle) -> Vec<Finding> {
     found.into_iter().flatten().collect()
 }
 
-/// Whether others accept this node's signatures. Faults of the identity itself are found by the check of the settings.
+/// Checks whether other nodes accept this node's signatures. Errors in the identity itself are reported by the settings
+/// check.
 fn own_signature(config: &Config, bundle: &Bundle) -> Option<Finding> {
     let identity = local_msp::load(&config.general).ok()?;
     let error = accepts_signer(bundle, &identity).err()?;
@@ -279,7 +280,7 @@ fn own_signature(config: &Config, bundle: &Bundle) -> Option<Finding> {
     Some(Finding::problem(Code::SignerRejected, place, what))
 }
 
-/// Whether `members` have this node's TLS certificates; none on channels without members.
+/// Checks whether `members` lists this node's TLS certificates. Returns `None` if the channel has no members.
 fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Finding> {
     if members.is_empty() {
         return None;
@@ -316,7 +317,8 @@ fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Findi
     )
 }
 
-/// No consenter has this node's keys. If one has its port, the certificate was replaced.
+/// Diagnoses the case in which no consenter has this node's keys. If a consenter has this node's address, the
+/// certificate was replaced.
 fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
     let Some(member) = at_own_address(config, members) else {
         let what = "this node is not a consenter, so it is a follower";

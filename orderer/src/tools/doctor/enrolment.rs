@@ -12,7 +12,8 @@ use super::channels::{at_own_address, key_of_pem};
 use crate::config::Config;
 use crate::server::local_msp;
 
-/// Whether `members` have this node's identity. Faults of the identity itself are found by the check of the settings.
+/// Checks whether `members` lists this node's identity. Errors in the identity itself are reported by the settings
+/// check.
 pub(super) fn own_place(
     config: &Config,
     bundle: &Bundle,
@@ -47,7 +48,7 @@ pub(super) fn own_place(
     Some(Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next(next))
 }
 
-/// `member` has the key of this node.
+/// Checks the address and MSP ID of `member`, the consenter that has this node's key.
 fn with_own_key(config: &Config, place: &str, member: &Member, members: &[Member]) -> Finding {
     let address = member.address();
     let is_at_own_address = at_own_address(config, slice::from_ref(member)).is_some();

@@ -86,7 +86,7 @@ pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
 fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
     let checked = config_check::check(environment);
     let mut findings = checked.findings().to_vec();
-    // `ports` reports these with the process.
+    // The `ports` module reports ports in use, together with the process that uses them.
     findings.retain(|finding| finding.code != Code::PortInUse);
     let config = locate(environment).and_then(|file| Config::read(&file, environment));
     // The fault was reported above.

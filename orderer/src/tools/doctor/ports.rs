@@ -53,7 +53,7 @@ fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Find
         None => {
             let what = "the port is in use by a process that this user cannot inspect";
             let next = format!(
-                "run this as the node's user or as root, or: ss -ltnp 'sport = :{}'",
+                "run this command as the node's user or as root, or find the process with: ss -ltnp 'sport = :{}'",
                 listen.port
             );
             Finding::warning(Code::PortInUse, place, what).with_next(next)

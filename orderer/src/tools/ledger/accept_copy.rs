@@ -1,4 +1,5 @@
-//! `orderer ledger accept-copy`: an operator vouches for a data folder that was moved or restored, or that has lost BFT logs.
+//! `orderer ledger accept-copy`: lets an operator approve a data folder that was moved or restored, or that has lost
+//! BFT logs.
 
 use std::error::Error;
 
@@ -49,7 +50,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let usage = folder.try_lock()?; // keeps the node from starting meanwhile
     if usage.is_running() {
         let what = format!("a node is running on {}", folder.location.display());
-        return Err(Failure::new(what).hint("stop it, then run the command again"));
+        return Err(Failure::new(what).hint("stop the node, then run the command again"));
     }
     // From here on, the lock on the logs prevents the node from starting.
     let logs = StoppedLogs::open(config).map_err(Failure::new)?;

@@ -1,4 +1,4 @@
-//! The blocks of a pruned channel that only its archive has.
+//! Reads the blocks of a pruned channel that exist only in its archive.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -19,7 +19,8 @@ pub(super) struct ArchivedBlocks {
 }
 
 impl ArchivedBlocks {
-    /// None if the disk has block `from`. Fails unless the archive has all blocks up to `to` that the disk lacks.
+    /// Returns `None` if block `from` is on disk. Fails unless the archive contains all pruned blocks in the requested
+    /// range.
     pub(super) fn open(
         folder: &Folder,
         channel: &ChannelId,
@@ -44,7 +45,7 @@ impl ArchivedBlocks {
             );
         };
         let unreadable = |error: &dyn std::fmt::Display| {
-            Failure::new(format!("{pruned}: {error}")).hint(format!("--from {first} needs no archive"))
+            Failure::new(format!("{pruned}: {error}")).hint(format!("pass --from {first} to export without the archive"))
         };
         let archive =
             server::archive::open(location, &settings::environment()).map_err(|error| unreadable(&error))?;

@@ -88,7 +88,7 @@ impl DurableReader {
         self.unfinished.as_ref()
     }
 
-    /// The next block; an error if blocks before it are damaged or missing.
+    /// Returns the next block, or an error if preceding blocks are corrupt or missing.
     pub(super) fn next_block(&mut self) -> Result<Option<SealedBlock>, BlockError> {
         match self.next()? {
             None => Ok(None),

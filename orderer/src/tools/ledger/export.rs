@@ -117,7 +117,7 @@ fn next_step(damaged: u64) -> String {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.to.is_some_and(|to| to < arguments.from) {
-        return Err(Failure::new("--to is before --from"));
+        return Err(Failure::new("invalid block range: --to must not be less than --from"));
     }
     let folder = arguments.folder.resolve()?;
     folder.check()?;
@@ -141,7 +141,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let exported = if to_stdout {
         if io::stdout().is_terminal() {
             return Err(
-                Failure::new("blocks are not text, and standard output is a terminal")
+                Failure::new("cannot export to standard output: it is a terminal, and blocks are binary data")
                     .hint("specify a file with -o, or pipe the output to another command"),
             );
         }
@@ -155,7 +155,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         (true, _) => {}
         (false, true) => say(serde_json::to_string(&exported).map_err(Failure::new)?),
         (false, false) => say(format!(
-            "blocks {} to {} of {} are in {}; newest hash {}",
+            "exported blocks {} to {} of {} to {}; newest hash {}",
             exported.first,
             exported.last,
             exported.channel,
@@ -166,7 +166,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// An earlier export may be the last copy of blocks that were pruned since.
+/// Asks for confirmation before overwriting a file, because an earlier export may be the only copy of blocks that have
+/// since been pruned.
 fn confirm_replacing(arguments: &Arguments) -> Result<(), Failure> {
     let existing = fs::metadata(&arguments.output).ok();
     let Some(existing) =
@@ -262,5 +263,5 @@ fn check_range(arguments: &Arguments, newest: BlockNumber) -> Result<(), Failure
 }
 
 fn unwritable(error: &io::Error) -> Failure {
-    Failure::new(format!("cannot write: {error}"))
+    Failure::new(format!("cannot write the exported blocks: {error}"))
 }

@@ -28,10 +28,10 @@ pub(super) struct FolderArguments {
     location: Option<PathBuf>,
 }
 
-/// A data folder, with the settings that named it.
+/// A data folder and the settings that specify it.
 pub(super) struct Folder {
     pub(super) location: PathBuf,
-    /// None if only the folder was named.
+    /// The node's settings, or `None` if only the folder was specified.
     pub(super) config: Option<Config>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Folder {
 pub(super) enum FolderLock {
     /// No node is running, and none can start while this lock is held.
     Free { _held: Option<File> },
-    /// A node runs on it.
+    /// A node is running on the folder.
     Running,
 }
 
@@ -148,7 +148,7 @@ impl Folder {
         let path = self.location.join(CHAINS).join(channel.as_str());
         RealDisk::existing(&path).map_err(|error| {
             Failure::new(format!("cannot read {}: {error}", path.display())).hint(format!(
-                "the folder has: {}",
+                "channels in the data folder: {}",
                 names(&self.channels().unwrap_or_default())
             ))
         })
@@ -170,13 +170,13 @@ impl Folder {
         Ok(strangers.partition(|name| name.starts_with(UNFINISHED_PREFIX)))
     }
 
-    /// Names in one of its folders; none if that does not exist.
+    /// Returns the entry names in a subfolder, or an empty list if the subfolder does not exist.
     pub(super) fn entries(&self, folder: &str) -> Result<Vec<String>, Failure> {
         entries(&self.location.join(folder))
     }
 }
 
-/// Names in a folder, sorted; none if it does not exist.
+/// Returns the sorted entry names in a folder, or an empty list if the folder does not exist.
 pub(super) fn entries(folder: &Path) -> Result<Vec<String>, Failure> {
     let unreadable = |error| Failure::new(format!("cannot read {}: {error}", folder.display()));
     let listed = match fs::read_dir(folder) {

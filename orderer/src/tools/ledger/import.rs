@@ -127,7 +127,7 @@ fn read_genesis(path: &Path) -> Result<SealedBlock, Failure> {
     let block = SealedBlock::from_bytes(bytes.into()).map_err(|error| unreadable(&error))?;
     if block.number().0 != 0 {
         return Err(unreadable(&format!(
-            "it is block {}, not the first one",
+            "the file contains block {}, not the genesis block",
             block.number()
         )));
     }

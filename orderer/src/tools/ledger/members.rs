@@ -1,8 +1,9 @@
 //! This node's membership in an imported channel, and the raft log that it starts with.
 //!
-//! A member may start a new raft log only if no other member relies on its old one (`consensus::stopped`). So the
-//! operator must confirm that all are stopped, and at which block: `--all-stopped-at` with the value that `--dry-run`
-//! prints, which must be the same on all members. Otherwise it starts without a log, as a new member does (ADR 017).
+//! A member may start a new raft log only if no other member relies on its old log (`consensus::stopped`). The operator
+//! must therefore confirm that all members are stopped, and at which block, by passing `--all-stopped-at` with the
+//! value that `--dry-run` prints. The value must be the same on all members. Without that flag, the node starts without
+//! a log, like a new member (ADR 017).
 
 use std::cell::RefCell;
 use std::fmt;
@@ -43,7 +44,7 @@ pub(super) struct MemberArguments {
 }
 
 impl MemberArguments {
-    /// Opens the raft log, if one is to be started in it.
+    /// Opens the node's raft log storage if `--all-stopped-at` requests a new log.
     pub(super) fn open_logs(&self, folder: &Folder) -> Result<Option<Logs<'_>>, Failure> {
         if self.all_stopped_at.is_empty() {
             return Ok(None);
@@ -140,7 +141,7 @@ impl OwnKey {
     }
 }
 
-/// Verifies a chain, and describes what all members must agree on.
+/// Verifies a chain and prints the values that must be the same on all members.
 pub(super) fn describe(
     channel: Option<ChannelId>,
     own: Option<&OwnKey>,
@@ -155,7 +156,7 @@ pub(super) fn describe(
     let (Some(channel), Some(newest), Some(bundle)) =
         (sequence.channel(), sequence.newest(), sequence.bundle())
     else {
-        return Err(damaged("there is no block"));
+        return Err(damaged("the input contains no blocks"));
     };
     let (height, hash) = (newest.height(), hex::encode(newest.hash()));
     say(format!("channel {channel}: height {height}, newest hash {hash}"));
@@ -178,7 +179,7 @@ pub(super) fn describe(
             say(format!("  this node is {what}"));
             say(format!("  --all-stopped-at {}", StoppedAt::of(channel, newest)));
         }
-        _ => say("  this node is not a consenter of it: it will follow"),
+        _ => say("  this node is not a consenter of the channel and will be a follower"),
     }
     Ok(())
 }
@@ -215,7 +216,7 @@ impl<'a> Logs<'a> {
         })
     }
 
-    /// Starts the log of a channel, if this node is to have one; returns its first index.
+    /// Starts the raft log of a channel if this node needs one, and returns the first index of the log.
     pub(super) fn begin(&self, taken: &StagedChain<'_>) -> Result<Option<u64>, Failure> {
         let channel = &taken.channel;
         let Some(bundle) = taken.sequence.bundle() else {
@@ -268,8 +269,8 @@ impl<'a> Logs<'a> {
                      members are running; the channel was not imported"
                 );
                 Err(Failure::new(what).hint(format!(
-                    "if all members of the channel are stopped and move together, pass --all-stopped-at {here} on \
-                     each of them; if others keep running, --others-run"
+                    "if all members of the channel are stopped and are migrated together, pass \
+                     --all-stopped-at {here} on each member; if other members keep running, pass --others-run"
                 )))
             }
             None => Ok(false),

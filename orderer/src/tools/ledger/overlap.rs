@@ -9,7 +9,7 @@ use protos::block::Hash;
 
 use super::damaged;
 
-/// Hashes that are kept, 32 MiB. An overlap is at most one segment long.
+/// Maximum number of hashes to keep (32 MiB). An overlap is at most one segment long.
 const HASHES_MAX: usize = 1 << 20;
 
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ impl Overlap {
     /// Whether `block` was read before. Any other block that is out of order is left to the verification of the chain.
     ///
     /// # Errors
-    /// A different block with its number was read before.
+    /// Returns an error if a different block with the same number was read before.
     pub(super) fn is_repeated(&mut self, block: &SealedBlock) -> Result<bool, Failure> {
         let number = block.number();
         if number.0 == self.next {

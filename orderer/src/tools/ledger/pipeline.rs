@@ -13,7 +13,7 @@ const BATCH_BYTES: usize = 8 << 20;
 /// Maximum blocks per batch, since small blocks also have overhead.
 const BATCH_BLOCKS: usize = 4096;
 
-/// Runs all jobs of `next`, and passes each to `done` in order. Ends with the first error of either.
+/// Runs all jobs returned by `next` and passes each to `done` in order. Stops at the first error from either callback.
 pub(super) fn run<E>(
     mut next: impl FnMut() -> Result<Option<Job>, E>,
     mut done: impl FnMut(Job) -> Result<(), E>,

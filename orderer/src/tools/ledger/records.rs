@@ -32,7 +32,7 @@ pub(super) enum RecordsError {
 }
 
 impl<R: Read> Records<R> {
-    /// Reads `input`, which errors call `name`.
+    /// Creates a reader for `input`. `name` identifies the input in error messages.
     pub(super) fn new(input: R, name: String) -> Self {
         Self {
             input: BufReader::with_capacity(READ_BYTES, input),
@@ -45,7 +45,7 @@ impl<R: Read> Records<R> {
         self.offset
     }
 
-    /// The next block; none at the end.
+    /// Returns the next block, or `None` at the end of the input.
     pub(super) fn next(&mut self) -> Result<Option<SealedBlock>, RecordsError> {
         let Some((len, prefix)) = self.len()? else {
             return Ok(None);

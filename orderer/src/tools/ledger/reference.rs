@@ -56,7 +56,7 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let source = Source::open(arguments)?;
     let config = target.config.as_ref().ok_or_else(|| {
-        Failure::new("--fabric needs the node's orderer.yaml, not only its folder")
+        Failure::new("--fabric requires the node's orderer.yaml; the data folder alone is not sufficient")
             .hint("pass --config FILE instead of --location")
     })?;
     refuse_same(&source.location, target)?;
@@ -158,8 +158,8 @@ impl Source {
         for channel in &self.joins {
             let file = self.location.join(JOINS).join(format!("{channel}{JOIN_SUFFIX}"));
             let text = format!(
-                "channel {channel} was to be joined and has no block yet: there is nothing to import\n  \
-                 next: once this node runs, ordain channel join --block {}",
+                "channel {channel} has a pending join and no blocks yet: there is nothing to import\n  next: \
+                 after starting this node, run ordain channel join --block {}",
                 file.display()
             );
             if json { eprintln!("{text}") } else { say(text) }
@@ -218,7 +218,7 @@ impl Source {
     }
 }
 
-/// Whether a genesis block is that of a system channel.
+/// Returns whether a genesis block belongs to a system channel.
 fn is_of_system_channel(block: &SealedBlock) -> bool {
     let config = block
         .decode()
@@ -246,8 +246,8 @@ fn refuse_same(source: &Path, target: &Folder) -> Result<(), Failure> {
             source.display()
         );
         return Err(Failure::new(what).hint(
-            "the originals are never changed: give the node another FileLedger.Location, or rename the folder and \
-             pass its new name",
+            "the import never modifies the source folder: set a different FileLedger.Location for this node, \
+             or rename the source folder and pass its new name",
         ));
     }
     Ok(())

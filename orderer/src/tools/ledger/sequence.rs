@@ -1,5 +1,5 @@
-//! Checks a chain in order: [`ChainVerifier`], which continues after a fault, and the rules of the channel's consenter.
-//! Checks that need no order are left to a [`Job`].
+//! Checks a chain sequentially, using [`ChainVerifier`], which continues after a fault, and the rules of the channel's
+//! consenter. Order-independent checks are deferred to a [`Job`].
 
 use configtx::Bundle;
 use configtx::block_verify::BlockVerifyError;
@@ -83,7 +83,7 @@ impl Fault {
 /// A block with the faults found so far and its pending checks.
 pub(super) struct Job {
     pub(super) block: SealedBlock,
-    /// Where it was read, if known.
+    /// The location from which the block was read, if known.
     pub(super) place: Option<RecordLocation>,
     pub(super) faults: Vec<Fault>,
     taken: CheckedBlock,
@@ -182,7 +182,7 @@ impl Sequence {
         }
     }
 
-    /// Consenter metadata must fit the config and the metadata before it.
+    /// Checks that the consenter metadata is consistent with the config and with the previous metadata.
     fn check_consenter(&mut self, number: BlockNumber, taken: &CheckedBlock) -> Vec<Fault> {
         // Unreadable metadata is reported with the config number in it.
         let metadata = taken.block().map(block::orderer_metadata);

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::sequence::{Job, Sequence};
 use super::{damaged, pipeline, say};
 
-/// Bytes between two syncs, which bounds the memory.
+/// Number of bytes written between syncs. This limit bounds memory usage.
 const SYNC_BYTES: usize = 32 << 20;
 
 /// A verified chain that is not in use yet.
@@ -29,7 +29,8 @@ impl StagedChain<'_> {
     }
 }
 
-/// Verifies the chain in `next`, and writes it beside the channels of `factory`. After an error nothing is left.
+/// Verifies the chain returned by `next` and stages it next to the channels of `factory`. The staged data is removed on
+/// error.
 pub(super) fn take<'a>(
     factory: &'a LedgerFactory,
     channel: Option<ChannelId>,
@@ -101,7 +102,7 @@ impl<'a> ImportWriter<'a> {
                 "nothing was imported: the copy is corrupt or belongs to another channel; use another copy",
             ));
         }
-        let channel = channel.ok_or_else(|| damaged("the first block names no channel"))?;
+        let channel = channel.ok_or_else(|| damaged("the first block does not specify a channel"))?;
         let mut incoming = match self.incoming.take() {
             Some(incoming) => incoming,
             None => self.factory.begin_import(channel).map_err(refused)?,

@@ -57,7 +57,7 @@ pub(super) struct Arguments {
     /// Channels to check [default: all channels in the folder]
     #[arg(value_name = "CHANNEL", value_parser = |text: &str| ChannelId::parse(text))]
     channels: Vec<ChannelId>,
-    /// A channel to check, instead of the argument; may be repeated
+    /// Channel to check, as an alternative to the positional argument; may be repeated
     #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text), conflicts_with = "channels")]
     channel: Vec<ChannelId>,
     #[command(flatten)]
@@ -88,7 +88,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Checks these channels, or all of the folder. Calls `each` with the result for each.
+/// Checks `channels`, or all channels in the folder if the list is empty. Calls `each` with the report of every
+/// channel.
 pub(super) fn check(
     folder: &Folder,
     channels: &[ChannelId],
@@ -200,7 +201,7 @@ struct Check<'a> {
     reading: DurableReader,
     report: ChannelReport,
     sequence: Sequence,
-    /// The single blocks of a pruned chain that are still to be read.
+    /// The individual blocks retained by pruning that have not been read yet.
     kept: BTreeSet<BlockNumber>,
     /// Faults in the newest file, until it is known whether those blocks were durable.
     in_newest_file: Vec<DamagedPart>,
@@ -264,7 +265,7 @@ impl<'a> Check<'a> {
         Ok(this.report)
     }
 
-    /// Reads the next valid block, and notes the faults before it.
+    /// Reads the next valid block and records any faults that precede it.
     fn next_job(&mut self) -> Result<Option<Job>, Failure> {
         if let Some(job) = self.next_kept() {
             return Ok(Some(job));
@@ -343,7 +344,7 @@ impl<'a> Check<'a> {
         self.add(problem);
     }
 
-    /// Notes the result for a block.
+    /// Records the check results of a block.
     fn checked(&mut self, job: Job) {
         let number = job.block.number();
         for fault in job.faults {
