@@ -161,10 +161,10 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
         Command::Config(command) => return Ok(config_check::run(&command, environment)),
         Command::Doctor(arguments) => return Ok(doctor::run(&arguments, environment)),
         Command::Quickstart(_) if environment.contains_key(config::FILE_FLAG) => {
-            return Err(
-                Failure::new("quickstart does not accept --config, because it generates its own settings")
-                    .hint("choose its folder with --dir"),
-            );
+            return Err(Failure::new(
+                "quickstart does not accept --config, because it generates its own settings",
+            )
+            .hint("choose its folder with --dir"));
         }
         Command::Quickstart(arguments) => return Ok(quickstart::run(&arguments)),
         Command::Ledger(arguments) => return ledger::run(&arguments),

@@ -40,7 +40,9 @@ impl FromStr for Window {
         let number: u64 = digits.parse().map_err(|_| expected)?;
         let times = |factor: u64| number.checked_mul(factor).ok_or(expected);
         match unit.trim().to_ascii_lowercase().as_str() {
-            _ if number == 0 => Err("a value of 0 would retain no blocks; leave the setting empty to retain all blocks"),
+            _ if number == 0 => {
+                Err("a value of 0 would retain no blocks; leave the setting empty to retain all blocks")
+            }
             "kb" => times(1 << 10).map(Self::Bytes),
             "mb" => times(1 << 20).map(Self::Bytes),
             "gb" => times(1 << 30).map(Self::Bytes),

@@ -13,7 +13,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use crate::assert_contains;
 use crate::softhsm::{LABEL, PIN, SoftHsm, ski};
 
-const SIGNED: &str = "General.BCCSP.PKCS11: token \"ForOrdain\" has signed in ";
+const SIGNED: &str = "General.BCCSP.PKCS11: token \"ForOrdain\" created a signature in ";
 
 /// Creates a node configured for an empty token, and returns it with its MSP folder.
 fn node() -> (SoftHsm, Network, PathBuf) {

@@ -378,7 +378,7 @@ fn fabric_data_folders_are_rejected_and_left_unchanged() {
     let said = ended(&ledger(&folder, &["verify"]), 1);
     assert!(said.contains("orderer ledger import --fabric"), "{said}");
     let said = ended(&ledger(&folder, &["import", "--fabric", path(&data)]), 1);
-    assert!(said.contains("another FileLedger.Location"), "{said}");
+    assert!(said.contains("a different FileLedger.Location"), "{said}");
     assert_eq!(picture(&data), before);
 }
 
@@ -444,7 +444,7 @@ fn invalid_operations_exit_with_code_1() {
                 "--location",
                 "empty",
             ],
-            "--to is before --from",
+            "--to must not be less than --from",
         ),
         (&["import", "--location", "empty"], "FILE"),
         (

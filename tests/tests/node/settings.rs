@@ -335,7 +335,7 @@ async fn common_listener_combinations_start_and_serve() {
         ] {
             let expired = told
                 .lines()
-                .any(|line| line.contains(role) && line.contains(" has expired on "));
+                .any(|line| line.contains(role) && line.contains(" expired on "));
             let is_shown = combination.general_tls || role.contains("enrollment");
             assert_eq!(
                 expired,

@@ -75,7 +75,9 @@ pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_refused_for_room(&network).await;
     fs::remove_file(&fillers[0]).expect("removed");
-    network.node.wait_for("intake resumes: there is space", TIMEOUT);
+    network
+        .node
+        .wait_for("intake resumes: enough disk space", TIMEOUT);
     orders(&network.connect().await, &network.signer()).await;
     assert!(!network.node.stderr().contains(PAUSED), "no write ever failed");
 }
@@ -167,7 +169,7 @@ pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
     fs::remove_file(&filler).expect("removed");
     cluster.members[full]
         .node
-        .wait_for("intake resumes: there is space", TIMEOUT);
+        .wait_for("intake resumes: enough disk space", TIMEOUT);
     all_agree(&cluster, &oracle, load).await;
     let is_paused = |member: &Member| member.node.stderr().contains(PAUSED);
     assert!(!cluster.members.iter().any(is_paused), "no write ever failed");

@@ -52,7 +52,7 @@ fn cluster_listener_keys_must_be_set_together() {
     let message = refusal("General:\n  Cluster: {ListenPort: 7051, ListenAddress: 127.0.0.1}\n");
     for part in [
         "not set: General.Cluster.ServerCertificate, General.Cluster.ServerPrivateKey",
-        "General.Cluster.ClientCertificate and General.Cluster.ClientPrivateKey must be set as well",
+        "General.Cluster.ClientCertificate and General.Cluster.ClientPrivateKey must also be set",
     ] {
         assert!(message.contains(part), "{part}\nin\n{message}");
     }

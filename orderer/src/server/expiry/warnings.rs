@@ -119,7 +119,7 @@ mod tests {
             warned[6].1
         );
         assert!(
-            warned[7].1.contains("has expired on 1970-02-11T16:00:00Z"),
+            warned[7].1.contains("expired on 1970-02-11T16:00:00Z"),
             "{}",
             warned[7].1
         );

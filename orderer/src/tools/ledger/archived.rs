@@ -45,7 +45,8 @@ impl ArchivedBlocks {
             );
         };
         let unreadable = |error: &dyn std::fmt::Display| {
-            Failure::new(format!("{pruned}: {error}")).hint(format!("pass --from {first} to export without the archive"))
+            Failure::new(format!("{pruned}: {error}"))
+                .hint(format!("pass --from {first} to export without the archive"))
         };
         let archive =
             server::archive::open(location, &settings::environment()).map_err(|error| unreadable(&error))?;

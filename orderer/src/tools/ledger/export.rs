@@ -117,7 +117,9 @@ fn next_step(damaged: u64) -> String {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.to.is_some_and(|to| to < arguments.from) {
-        return Err(Failure::new("invalid block range: --to must not be less than --from"));
+        return Err(Failure::new(
+            "invalid block range: --to must not be less than --from",
+        ));
     }
     let folder = arguments.folder.resolve()?;
     folder.check()?;
@@ -140,10 +142,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let to_stdout = arguments.output.as_os_str() == "-";
     let exported = if to_stdout {
         if io::stdout().is_terminal() {
-            return Err(
-                Failure::new("cannot export to standard output: it is a terminal, and blocks are binary data")
-                    .hint("specify a file with -o, or pipe the output to another command"),
-            );
+            return Err(Failure::new(
+                "cannot export to standard output: it is a terminal, and blocks are binary data",
+            )
+            .hint("specify a file with -o, or pipe the output to another command"));
         }
         copy(arguments, reading, io::stdout().lock(), &bar).map(|(exported, _)| exported)?
     } else {

@@ -314,7 +314,7 @@ fn expiry(certificate: &Certificate, settings: &str, warning_time: Duration) -> 
     } = certificate;
     let file = file.display();
     if *seconds_left <= 0 {
-        let text = format!("{settings}: {file} has expired on {not_after}");
+        let text = format!("{settings}: {file} expired on {not_after}");
         return Some(Reason::blocking(Code::CertificateExpired, text));
     }
     let is_near = u64::try_from(*seconds_left).is_ok_and(|left| left <= warning_time.as_secs());
