@@ -18,7 +18,7 @@ use crate::format::short;
   ordain-agent payment closed --json | jq 'select(.kind == \"breach\")'
   ordain-agent payment closed --first 120 --follow")]
 pub(super) struct Args {
-    /// Show only entries with this number or higher. Each change assigns a payment channel the next number.
+    /// Show only entries with this number or higher. A payment channel's entry gets a new number each time it changes.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     first: u64,
     /// Print a JSON object for each payment channel.

@@ -1,4 +1,4 @@
-//! `ordain-agent payment contracts`, and the same information for `list` and `close`.
+//! `ordain-agent payment contracts`, and the contract details that `payment list` and `payment close` print.
 
 use cli::{Failure, output};
 use serde_json::{Value, json};

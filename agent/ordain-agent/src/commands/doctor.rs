@@ -31,7 +31,7 @@ pub(crate) struct Args {
     /// Print all findings as one JSON object.
     #[arg(long)]
     json: bool,
-    /// Report the effect of this organisation leaving the channel or its voters. Can be repeated.
+    /// Report the effect of removing this organisation from the channel or from the channel's voters. Can be repeated.
     #[arg(long, value_name = "MSP-ID")]
     leaving: Vec<String>,
 }
@@ -106,7 +106,7 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
             Finding::problem(
                 Code::InvalidConnectionFile,
                 &place,
-                "the file names no genesis block",
+                "the connection file does not specify a genesis block",
             )
             .with_next(next),
         );
@@ -167,7 +167,7 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
         Err(error) => {
             return vec![
                 Finding::problem(Code::AgentSetting, "Channel.TLS", error.to_string())
-                    .with_next("correct the files that Channel.TLS names"),
+                    .with_next("correct the files specified in Channel.TLS"),
             ];
         }
     };
@@ -179,7 +179,8 @@ async fn of_others(channel: &ChannelConfig) -> Vec<Finding> {
         let place = format!("{part} {name}");
         let Ok(address) = address.parse() else {
             findings.push(
-                Finding::problem(Code::AgentSetting, place, "invalid address").with_next("give HOST:PORT"),
+                Finding::problem(Code::AgentSetting, place, "invalid address")
+                    .with_next("specify the address as HOST:PORT"),
             );
             continue;
         };

@@ -37,7 +37,8 @@ enum Action {
     },
     /// Submit a former voter's signature on the new voter list, if its organisation has left the channel.
     ///
-    /// The voter signs the hash that `escrow show` prints with its release key, without a prefix.
+    /// The voter uses its release key to sign the hash that `escrow show` prints. The hash is signed without a message
+    /// prefix.
     #[command(after_long_help = "Example:
   ordain-agent escrow sign eth 2 \"$(cast wallet sign --no-hash --private-key \"$(cat release.key)\" 0xHASH)\"")]
     Sign {

@@ -29,7 +29,8 @@ pub(super) async fn warn_if_stale(transport: &Channel, channel: Option<&str>, ti
     output::warn(&warnings.collect::<Vec<_>>());
 }
 
-/// Waits while the agent is only missing the block with its probe message. Returns the channels that are still stale.
+/// Waits as long as the agent is stale only because the block with its probe message has not arrived. Returns the
+/// channels that are still stale.
 pub(super) async fn wait_for_confirmation(transport: &Channel, timeout: Duration) -> Vec<StaleChannel> {
     let deadline = Instant::now() + timeout;
     loop {

@@ -101,7 +101,8 @@ impl AgentArgs {
         Ok(AgentClient::new(self.transport().await?))
     }
 
-    /// Connects without waiting for the agent to confirm that it is current, because that must never delay a close.
+    /// Connects without waiting for the agent to confirm that it is up to date, so that closing a payment channel is
+    /// never delayed.
     pub(crate) async fn connect_urgently(&self) -> Result<Agent, Failure> {
         Ok(AgentClient::new(self.urgent_transport().await?))
     }

@@ -61,7 +61,8 @@ impl Receipts {
         output::result(lines.join("\n"), &self.add_to(result))
     }
 
-    /// For commands whose text output is only an id, which scripts capture: the transactions go to standard error.
+    /// Prints the id to standard output and the transactions to standard error, so that scripts can capture the id
+    /// alone.
     pub(super) fn print_id(&self, id: &str) -> Result<(), Failure> {
         if !output::is_json() {
             self.0.iter().for_each(|transaction| eprintln!("{transaction}"));

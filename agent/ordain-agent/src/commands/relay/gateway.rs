@@ -12,8 +12,8 @@ use crate::config::ASSET_METADATA;
 /// Prints a URL on the agent's machine. The gateway signs requests to that URL and forwards them to the suppliers,
 /// which are paid per request. To run a gateway for the agent's whole lifetime, use the `Relay.Gateway` settings.
 ///
-/// The gateway pays in a single asset: the one named in its amounts, or else the first one that the agent saw for the
-/// service.
+/// The gateway pays in a single asset: the asset specified in the amount options or, by default, the first asset that
+/// the agent saw for the service.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent relay gateway weather --stake eur=5000

@@ -49,8 +49,8 @@ enum Action {
         /// Amount that a supplier forfeits for claiming requests that it did not serve.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         bond: u64,
-        /// Count one request in this many, at this many times the price, for buyers that accept sampling. By default the service
-        /// keeps its difficulty, which is 1 for a new service.
+        /// Sampling rate N: for buyers that accept sampling, count one in N requests and charge N times the price. By
+        /// default the service keeps its current difficulty, which is 1 for a new service.
         #[arg(long, value_name = "NUMBER")]
         difficulty: Option<u64>,
     },
