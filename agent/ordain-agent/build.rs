@@ -55,11 +55,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     add_default_methods(&out.join("ordain.agent.v1.rs"))
 }
 
-/// The generator's own default methods would remove the associated stream types of the released traits.
+/// Adds default methods for `ADDED_CALLS`. The generator's option for default methods is not used, because it would
+/// remove the associated stream types of the released traits.
 fn add_default_methods(file: &Path) -> Result<(), Box<dyn Error>> {
     let mut code = std::fs::read_to_string(file)?;
     for call in ADDED_CALLS {
-        // The client's method of the same name is `pub`.
+        // The leading spaces skip the client's method of the same name, which is declared `pub`.
         let start = code.find(&format!("  async fn {call}("));
         let end = start.and_then(|start| Some(start + code[start..].find(';')?));
         let end = end.ok_or_else(|| format!("no server trait has the method {call}"))?;

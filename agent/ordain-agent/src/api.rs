@@ -20,7 +20,8 @@ pub const BOOKINGS_FROM: &str = "ordain-bookings-from";
 /// Response header of calls that move money on an ordering channel: `CHANNEL BLOCK TXID`, once for each channel.
 pub const RECEIPT: &str = "ordain-receipt";
 
-/// Response header of `SubmitSetup`, if the setup waits for the voter delay: that delay in seconds.
+/// Response header of `SubmitSetup`: the voter delay in seconds. Present only if the setup must wait for the voter
+/// delay.
 pub const VOTER_DELAY: &str = "ordain-voter-delay";
 
 pub use v1::agent_client::AgentClient;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use services::AccountKey;
 
-/// Only the owner can read and write it.
+/// File mode that allows only the owner to read and write the key file.
 const MODE: u32 = 0o600;
 const FOLDER_MODE: u32 = 0o700;
 /// Mode bits that let others read the file.
@@ -57,7 +57,7 @@ pub(crate) fn create(path: &Path) -> Result<AccountKey, KeyFileError> {
     let written = options.open(path).and_then(|mut file| {
         writeln!(file, "{}", hex::encode(key.seed()))?;
         file.sync_all()?;
-        // The folder may be new too, and the account may receive money immediately.
+        // Sync the parent folders too: they may be new, and the account may receive money immediately.
         path.ancestors()
             .take(2)
             .try_for_each(sdk::atomic_file::sync_parent)

@@ -56,7 +56,7 @@ pub(crate) fn record(folder: &Path, account: Account) {
     if read(folder).is_some() {
         return;
     }
-    // The next start retries, including after a torn write.
+    // If this write fails or is torn, the agent retries it at the next start.
     if let Err(error) = fs::write(file(folder), account.with_checksum() + "\n") {
         tracing::warn!("{}: {error}", file(folder).display());
     }

@@ -9,7 +9,7 @@ use tonic::metadata::MetadataMap;
 /// The trailer with the channel's code for a message.
 pub(crate) const CODE: &str = "ordain-code";
 
-/// Also succeeds if the message is a duplicate of one that was already applied.
+/// Converts a result code to a `Result`. A duplicate of an already applied message counts as success.
 pub(crate) fn accept(code: Code) -> Result<(), Status> {
     match code {
         Code::Ok | Code::Same => Ok(()),

@@ -12,7 +12,7 @@ use jiff::civil::Date;
 pub(super) struct OutputPath {
     /// Path to create; it must not exist.
     path: Option<PathBuf>,
-    /// Path to create, instead of the argument.
+    /// Path to create, as an alternative to the positional argument.
     #[arg(long, value_name = "PATH")]
     output: Option<PathBuf>,
 }

@@ -39,7 +39,7 @@ pub(crate) struct Args {
     folder: OutputPath,
 }
 
-/// Restore a backup to the location in the settings, which no agent may have used yet.
+/// Restore a backup to the data folder specified in the settings. No agent may have used that folder before.
 ///
 /// A restored agent has no record of the states it signed after the backup, so it signs nothing further in its existing
 /// payment channels. It requests the latest states from its partners and guards, and closes each payment channel with

@@ -115,21 +115,22 @@ pub(super) async fn findings(agent: &AgentArgs, config: &Config) -> Vec<Finding>
     findings
 }
 
-/// `height` is the agent's height, if it is running.
+/// Checks whether the orderers have pruned blocks of one channel. `height` is the agent's height, or `None` if the
+/// agent is not running.
 async fn finding(file: &ConnectionFile, height: Option<u64>) -> Option<Finding> {
     let place = format!("channel {}", file.channel);
     let missing = async |first: u64| match check(file, first..first.saturating_add(SAMPLE)).await {
         Ok(Availability::Missing(number)) => Some(number),
         _ => None,
     };
-    // The block before the next one is needed to verify it.
+    // The agent also needs the preceding block in order to verify the next block.
     if let Some(height) = height
         && let Some(number) = missing(height.saturating_sub(1)).await
     {
         let what =
             format!("the agent cannot continue: it needs block {number}, which the orderers have pruned");
-        let next = "stop it and run ordain-agent state import with a recent snapshot of another member, or list an orderer with all \
-                    blocks in the connection file";
+        let next = "stop the agent and run ordain-agent state import with a recent snapshot of another member, or list \
+             an orderer with all blocks in the connection file";
         return Some(Finding::problem(Code::BlocksPruned, place, what).with_next(next));
     }
     let number = missing(0).await?;

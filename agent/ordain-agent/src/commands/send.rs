@@ -37,7 +37,8 @@ pub(super) struct Args {
     /// Invoice printed by the recipient's `payment request`.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["to", "amount", "asset", "reference", "sub"])]
     invoice: Option<String>,
-    /// Intermediaries, nearest first. Give each by account, or by its name in the previous member's settings.
+    /// Intermediaries, nearest first. Specify each intermediary by its account, or by its name in the previous member's
+    /// settings.
     #[arg(long, value_name = "MEMBERS", value_delimiter = ',', requires = "invoice")]
     via: Vec<String>,
     /// Pay even if an interrupted payment with the same reference is still in flight.
@@ -95,7 +96,7 @@ impl Args {
             Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
             Some(result) => Err(Failure::new(&result.error)),
             None => Err(Failure::new("the agent ended the call without a response")
-                .hint("ordain-agent payment list shows whether it was paid")),
+                .hint("ordain-agent payment list shows whether the payment was made")),
         }
     }
 }
@@ -113,6 +114,7 @@ fn refuse_repetition(channel: &PaymentChannel, payment: &Payment) -> Result<(), 
         "nothing was paid: {} is in flight and will still be paid",
         payment_channels::describe(channel, pending)
     );
-    Err(Failure::new(what)
-        .hint("ordain-agent payment list shows it until it completes; add --again to pay a second time"))
+    Err(Failure::new(what).hint(
+        "ordain-agent payment list shows the payment until it completes; add --again to pay a second time",
+    ))
 }

@@ -236,7 +236,8 @@ fn sign(file: &Path, connection: &ConnectionFile, identity: &IdentityFiles) -> R
     )
 }
 
-/// Only a warning, because signing contacts no agent or node, and the config may have changed since the genesis block.
+/// Warns if the signature would not count. This is not an error, because signing works offline and the config may have
+/// changed since the genesis block.
 fn warn_of_signer(genesis: &SealedBlock, creator: &[u8]) {
     let config = genesis
         .decode()
@@ -274,12 +275,14 @@ fn check_channel(asked: &str, found: &str) -> Result<(), Failure> {
     )
 }
 
-/// A signature is valid for one channel, which its genesis block identifies.
+/// Reads the genesis block, which identifies the channel for which a signature is valid.
 pub(super) fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failure> {
     let genesis = connection.genesis.as_ref().ok_or_else(|| {
-        Failure::new("the connection file names no genesis block, which identifies the channel").hint(
-            "add \"genesis\": \"FILE\" to it; ordain channel fetch NAME 0 downloads the block from a node",
-        )
+        Failure::new("the connection file does not specify a genesis block, which identifies the channel")
+            .hint(
+                "add \"genesis\": \"FILE\" to the connection file; ordain channel fetch NAME 0 downloads the \
+             block from a node",
+            )
     })?;
     let bytes = fs::read(genesis).map_err(|error| Failure::file(genesis, &error))?;
     let block = SealedBlock::from_bytes(bytes.into());

@@ -138,7 +138,7 @@ fn to_json(channel: &ChannelStatus) -> serde_json::Value {
     })
 }
 
-/// A running agent keeps using the deleted file until it exits.
+/// Deletes the state files. A running agent keeps using a deleted file until the agent exits.
 async fn rebuild(agent: &AgentArgs, force: bool, yes: bool) -> Result<(), Failure> {
     let (config, wanted) = (agent.settings()?, agent.channel());
     let mut files = Vec::new();

@@ -29,7 +29,7 @@ const VARIABLE: &str = "ORDAIN_AGENT_CONFIG";
 const PLACES: [&str; 2] = ["agent.yaml", "/etc/ordain/agent.yaml"];
 /// The expected form of amounts.
 const OF_ASSET: &str = "ASSET=AMOUNT is expected, such as eur=5000";
-/// The agent must have read the outcome of a message before it is pruned.
+/// Minimum number of blocks to keep, so that the agent can read the outcome of a message before the outcome is pruned.
 const KEPT_BLOCKS_MIN: u64 = 1000;
 /// Default name of the account's key file.
 const ACCOUNT_KEY: &str = "account.key";
@@ -158,8 +158,8 @@ impl ChannelConfig {
     }
 }
 
-/// A folder counts as present and then fails to read. Docker creates one in place of a missing mounted file, and
-/// falling back to the defaults would create a different account.
+/// Returns the first path that exists, even if it is a folder, which then fails to read. Docker creates a folder in
+/// place of a missing mounted file, and falling back to the defaults would create a different account.
 fn first_present(places: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
     places.into_iter().find(|place| place.exists())
 }

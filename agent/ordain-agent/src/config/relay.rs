@@ -152,7 +152,7 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
     services
 }
 
-/// Sets the lowest prices of `services`, and returns the assets that they name.
+/// Sets the minimum prices of `services`, and returns the asset of each minimum price.
 fn lowest_prices(
     assembly: &mut Assembly<'_>,
     services: &mut BTreeMap<String, BackEndSettings>,

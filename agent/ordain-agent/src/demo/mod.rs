@@ -68,7 +68,8 @@ pub(crate) struct Args {
     /// Demonstrate a metered service instead: a shop serves 1,000 requests and is paid for them.
     #[arg(long, conflicts_with_all = ["payments", "bridge"])]
     relay: bool,
-    /// With --relay: the shop stores one request in this many, and is paid this many times the price for each.
+    /// Sampling rate N for --relay: the shop stores one in N requests, and is paid N times the price for each stored
+    /// request.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, requires = "relay", value_parser = clap::value_parser!(u64).range(1..=50))]
     difficulty: u64,
     /// Demonstrate deposits from and withdrawals to Ethereum instead. Requires anvil, a local Ethereum node.

@@ -46,7 +46,8 @@ const SERVICE: &str = "prices";
 const PRICE: u64 = 3;
 /// The service's base bond. Large claims require a higher one.
 const BOND: u64 = 300;
-/// The balance of each member, and the customer's stake for a session, which allows a difficulty of 50.
+/// The initial balance of each member. `STAKE`, the customer's stake for a session, is large enough for a difficulty of
+/// 50.
 const MONEY: u64 = 20_000;
 const STAKE: u64 = 10_000;
 const REQUESTS: u64 = 1000;

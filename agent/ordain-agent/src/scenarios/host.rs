@@ -42,7 +42,7 @@ pub(super) struct Host {
     pub(super) switch: Arc<Switch>,
     pub(super) orderers: Arc<Orderers>,
     pub(super) is_isolated: watch::Receiver<bool>,
-    /// The wall clock at an instant of the monotonic one.
+    /// A monotonic instant, and the wall-clock time at that instant.
     pub(super) clock: Mutex<(Instant, SystemTime)>,
 }
 

@@ -1,4 +1,4 @@
-//! The honest member: its requests to its agent, and the accounts that it keeps based on the agent's reports.
+//! The honest member: the requests that it sends to its agent, and the books that it keeps from the agent's reports.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -144,7 +144,8 @@ pub(super) fn open(member: &Member, theirs: u64, window: Duration) {
     });
 }
 
-/// Closes all payment channels. With `from_backup`, also those whose newest state the agent could not find.
+/// Closes all payment channels. If `from_backup` is set, this includes payment channels whose latest state the agent
+/// could not recover.
 pub(super) fn close_all(member: &Member, from_backup: bool) {
     for id in member.payments().ids() {
         let payments = member.payments().clone();

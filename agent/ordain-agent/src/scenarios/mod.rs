@@ -11,7 +11,8 @@
 //!
 //! - The channel uses the newest rules, and its clock runs at the configured rate.
 //! - At most one orderer is faulty at a time, and it is Byzantine only on a BFT channel. Two orderers have all blocks.
-//! - While an old state is registered, an agent that has the newest one runs during the last two minutes of the window.
+//! - While an old state is registered, an agent that has the latest state is running during the last two minutes of the
+//!   dispute window.
 //! - Records are rolled back or restored only if the member has a guard, and the guard keeps its own records.
 //!
 //! A seed determines the plan. Nonces, jitter and the order of ready tasks stay random, so reproducing a failure may

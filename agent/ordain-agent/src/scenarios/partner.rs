@@ -39,7 +39,7 @@ use super::network::{MEMBER, PARTNER, key};
 /// The partner's deposit in each payment channel.
 pub(super) const PARTNER_DEPOSIT: u64 = 100_000;
 pub(super) const SERVICE: &str = "prices";
-/// Beats for which an offer can be opened.
+/// Number of beats during which a proposed payment channel can be opened.
 const OFFER_BEATS: u64 = 4;
 
 type Stream = Box<dyn Socket>;

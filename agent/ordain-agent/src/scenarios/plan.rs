@@ -37,7 +37,8 @@ pub(super) struct Setting {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
-    /// Has no effect while a payment channel is open and not in dispute, like `PartnerOpens`.
+    /// The member opens a payment channel. Like `PartnerOpens`, this event has no effect while a payment channel is
+    /// open and not in dispute.
     MemberOpens,
     MemberPays(u64),
     MemberTransfers(u64),
@@ -46,7 +47,8 @@ pub(super) enum Event {
     MemberOutage(Outage, Duration),
     GuardOutage(Outage, Duration),
     CopyFolder,
-    /// The node is faulty until the next such event. The height of a fault is a percentage of the chain's.
+    /// Makes a node faulty until the next fault or recovery event. A height in the fault is a percentage of the chain's
+    /// height.
     OrdererFault(usize, Fault),
     OrderersRecover,
     Prune(usize),

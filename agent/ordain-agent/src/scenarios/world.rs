@@ -25,7 +25,8 @@ use crate::config::{Config, RelayConfig};
 /// The length of a step while agents exchange messages, which is their latency.
 const BUSY_STEP: Duration = Duration::from_millis(8);
 const IDLE_STEP: Duration = Duration::from_secs(1);
-/// An old state is defended from this many beats before the end of its window: twice the delay that agents allow for a message.
+/// Number of beats before the end of a dispute window from which an agent must be running to refute an old state. This
+/// is twice the delay that agents allow for a message.
 const DEFENCE_BEATS: u64 = 4;
 /// Time for new agents to catch up, and for the partner to exploit the end of an outage.
 const SETTLING_TIME: Duration = Duration::from_secs(10);
@@ -357,7 +358,7 @@ fn settings(network: &Network, org: &str, has_guard: bool) -> MemberSettings {
     }
 }
 
-/// Returns settings whose amounts name no asset, written while the service is priced in euros.
+/// Returns relay settings whose amounts do not specify an asset, as if written while the service was priced in euros.
 fn relay_config() -> RelayConfig {
     let folder = temporary_folder();
     let file = folder.path().join("agent.yaml");

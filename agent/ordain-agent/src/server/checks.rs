@@ -55,9 +55,9 @@ pub(super) fn raise_envelope_limit() -> String {
     )
 }
 
-/// Validates a setup before submission. The error names an unknown organisation, or the assets that would become
-/// inaccessible, where the channel would return only a code. The channel also accepts rules that no agent implements,
-/// and no later setup can remove them once they are active.
+/// Validates a setup before submission. The channel would reject an invalid setup with only a code, whereas this error
+/// identifies the unknown organisation or the assets that would become inaccessible. This check also rejects rules that
+/// no agent implements: the channel accepts such rules, and no later setup can remove them once they are active.
 pub(super) fn setup(member: &Member, signed: &SignedSetup) -> Result<(), Status> {
     // The channel reports invalid setups.
     let Ok(next) = Setup::decode(signed.body.clone()) else {

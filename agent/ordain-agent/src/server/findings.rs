@@ -47,7 +47,7 @@ pub(crate) struct Snapshot {
     pub(crate) has_setup: bool,
     /// A name in the setup that no organisation of the channel has.
     pub(crate) unknown_name: Option<String>,
-    /// This organisation's name in the setup, if that has a role which the agent's identity lacks.
+    /// This organisation's entry in the setup, if the entry requires a role that the agent's identity lacks.
     pub(crate) missing_role: Option<String>,
     /// Names in `Channel.GuardFor` that no organisation of the channel has.
     pub(crate) unknown_guarded: Vec<String>,
@@ -147,7 +147,7 @@ impl Snapshot {
         );
         findings.extend(self.wrong_sums.iter().map(|sum| wrong_sum(&place, sum)));
         findings.extend(self.lacks.as_ref().map(|lacks| {
-            let next = "upgrade before the channel reaches this block; until then the agent works normally";
+            let next = "upgrade the agent before the channel reaches this block; until then the agent works normally";
             Finding::warning(&place, lacks, next)
         }));
         findings.extend(self.setup(&place));
@@ -156,7 +156,7 @@ impl Snapshot {
                 "the setup names {name}, but no organisation of the channel has this MSP id: its votes and \
                  ticks do not count, so the other organisations decide alone"
             );
-            let next = "if it is mistyped, have the administrators sign a setup with the correct id";
+            let next = "if the MSP id is mistyped, have the administrators sign a setup with the correct id";
             Finding::warning(&place, what, next)
         }));
         findings.extend(self.missing_role.as_ref().map(|name| missing_role(&place, name)));
@@ -222,7 +222,7 @@ impl Snapshot {
 
     fn setup(&self, place: &str) -> Option<Finding> {
         let what = "there is no setup, so there are no assets and no payments yet";
-        let next = "ordain-agent setup make prints one for the administrators to sign";
+        let next = "ordain-agent setup make prints a draft setup for the administrators to sign";
         (!self.has_setup && self.behind() == 0).then(|| Finding::warning(place, what, next))
     }
 
@@ -256,14 +256,15 @@ fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
             "the channel's clock runs faster than its interval, so dispute windows end early; the agent \
              refutes old states but accepts no payments"
                 .to_owned(),
-            "this requires more than half of the ticker organisations; ordain-agent setup show lists them \
-             (if it lists none, the orderer organisations tick). If it continues, close the payment channels",
+            "only a majority of the ticker organisations can speed up the clock; ordain-agent setup show \
+             lists them (if it lists none, the orderer organisations tick). If the clock stays fast, close \
+             the payment channels",
         ),
         Closed::Behind { blocks } => (
             format!(
                 "the agent has {height} blocks, {blocks} fewer than the orderers, and accepts no payments"
             ),
-            "wait; if it does not catch up, run ordain doctor to check the orderers",
+            "wait; if the agent does not catch up, run ordain doctor to check the orderers",
         ),
         Closed::CannotSubmit(reason) => (
             format!("the agent accepts no payments because it cannot send messages to the channel: {reason}"),
@@ -295,8 +296,7 @@ fn unknown_guarded(place: &str, name: &str) -> Finding {
     let what = format!(
         "Channel.GuardFor names {name}, but no organisation of the channel has this MSP id, so the entry has no effect"
     );
-    let next =
-        "if it is mistyped, correct it and restart the agent; if that organisation has left, remove it";
+    let next = "if the MSP id is mistyped, correct it and restart the agent; if that organisation has left, remove the entry";
     Finding::warning(place, what, next)
 }
 
@@ -323,8 +323,8 @@ fn differs(place: &str, difference: &Difference) -> Finding {
 }
 
 fn wrong_sum(place: &str, sum: &WrongSum) -> Finding {
-    let next = "do not accept this asset, and ask other members to run their doctor: if it reports no problem, run \
-         ordain-agent state rebuild and restart this agent; otherwise report a bug in the rules";
+    let next = "do not accept this asset, and ask other members to run ordain-agent doctor: if their agents report no \
+         problem, run ordain-agent state rebuild and restart this agent; otherwise report a bug in the rules";
     Finding::problem(place, format!("the balances do not add up: {sum}"), next)
 }
 

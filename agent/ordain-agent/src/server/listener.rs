@@ -101,7 +101,8 @@ impl Serve for Services {
     }
 }
 
-/// A status is in the headers if the call fails immediately, and otherwise in the trailers.
+/// Sanitizes the gRPC status message. The status is in the headers if the call fails immediately, and otherwise in the
+/// trailers.
 fn sanitized(mut response: Response<Body>) -> Response<Body> {
     grpc_message::sanitize(response.headers_mut());
     if response.headers().contains_key(Status::GRPC_STATUS) {
@@ -155,7 +156,7 @@ pub(super) async fn start(
     })
 }
 
-/// Older clients use the previous name of the reflection service.
+/// Builds the routes. Reflection is also served under its previous service name, for older clients.
 fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
     let failed = |error| Failure::new(format!("cannot load the API descriptors: {error}"));
     let relay = relay::Service {

@@ -27,7 +27,8 @@ pub(super) struct Service {
 }
 
 impl Service {
-    /// A mistyped name must not look like a module without records.
+    /// Returns the channel's member if the channel has `module`, so that a mistyped module name is not mistaken for a
+    /// module without records.
     fn member_with(&self, channel: &str, module: &str) -> Result<&Member, Status> {
         let member = &self.channels.get(channel)?.member;
         if !member.has_module(module).map_err(failed)? {

@@ -20,13 +20,13 @@ pub(super) struct AgentProbe {
 }
 
 impl AgentProbe {
-    /// Reports the agent as ready from now on.
+    /// Stores the started channels, so that readiness probes evaluate them from now on.
     pub(super) fn serving(&self, channels: Arc<Channels>) {
-        // Called once.
+        // This method is called only once, so `set` cannot fail.
         let _ = self.channels.set(channels);
     }
 
-    /// Includes names and reasons only for known clients.
+    /// Builds the readiness response. The findings are included only for known clients.
     fn answer(&self, is_known: bool) -> Response {
         let Some(channels) = self.channels.get() else {
             let body = json!({"status": "starting"});

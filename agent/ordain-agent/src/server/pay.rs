@@ -132,7 +132,7 @@ fn refused(count: usize, why: &str) -> PayResponse {
     }
 }
 
-/// States refer to an asset by its index.
+/// Converts an API payment, replacing the asset name with the index that payment channel states use.
 fn pay(payment: &Payment, assets: &[String]) -> Result<Pay, Status> {
     let index = match payment.asset.as_str() {
         "" if assets.len() == 1 => Some(0),

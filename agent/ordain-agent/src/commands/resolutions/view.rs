@@ -32,7 +32,7 @@ pub(super) fn stage(resolution: &Resolution) -> String {
     }
 }
 
-/// Only requests for a single resolution return its body.
+/// Converts a resolution to JSON. `has_body` is true only for single-resolution requests, because lists omit the body.
 pub(super) fn to_json(resolution: &Resolution, has_body: bool) -> Value {
     let mut value = json!({
         "id": resolution.id,

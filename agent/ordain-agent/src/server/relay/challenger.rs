@@ -33,8 +33,8 @@ pub(super) async fn run(member: Member, applications: BTreeSet<Account>) {
     }
 }
 
-/// Builds random challenges for the unchallenged claims in the sessions of `applications` that name `own` as a
-/// challenger.
+/// Builds random challenges for the unchallenged claims in the sessions of `applications`. Only sessions that list
+/// `own` as a challenger are considered.
 fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> Vec<SampledChallenge> {
     let (beat, mut due) = (clock::beat(state), Vec::new());
     for application in applications {

@@ -100,7 +100,7 @@ impl RefusedService {
             "the service {name} is priced in {asset}, but its gateway pays only in {chosen} and opens no session"
         );
         let next =
-            format!("to pay in {asset}, write the gateway's stake and highest price as {asset}=AMOUNT");
+            format!("to pay in {asset}, specify the gateway's stake and highest price as {asset}=AMOUNT");
         Finding::warning(place, what, next)
     }
 }

@@ -298,7 +298,7 @@ impl Buyer {
         let Some(service) = self.channel.service(&opening.service)? else {
             return Ok(Code::Unknown);
         };
-        // The gateway has checked the asset, but a block may have changed it since.
+        // The gateway has already checked the service's asset, but a later block may have changed the asset.
         let chosen = ServiceAsset::open(
             self.member.records(),
             Role::Buyer,
@@ -324,7 +324,7 @@ impl Buyer {
         if amount == 0 {
             return Ok(Code::Poor);
         }
-        // Older rules would reject the order.
+        // Rules before version 3 would reject an order with a maximum difficulty.
         let can_sample = self.channel.rules() >= RulesVersion::V3;
         let body = |number| SampledSessionOrder {
             difficulty_max: if can_sample { self.highest_difficulty } else { 0 },

@@ -67,7 +67,8 @@ impl Families {
             ),
             left: registry.gauges(
                 "ordain.agent.relay_stage_seconds_left",
-                "Minimum time until the first session in each stage leaves it, or 0 if there is none.",
+                "Minimum time until the next session in each stage leaves that stage, or 0 if the stage has \
+                 no sessions.",
                 STAGE,
             ),
             late: registry.gauges(

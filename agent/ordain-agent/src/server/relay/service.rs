@@ -76,7 +76,7 @@ impl Relay for Service {
         let difficulty = difficulty(request.metadata(), rules, current.map_err(failed)?)?;
         let request = request.into_inner();
         let set = |number| SampledService {
-            // All rules versions accept 0.
+            // A difficulty of 1 is encoded as 0, which all rules versions accept.
             difficulty: if difficulty > 1 { difficulty } else { 0 },
             number,
             service: request.service,
@@ -260,7 +260,7 @@ fn invalid(why: String) -> Status {
     Status::invalid_argument(why)
 }
 
-/// The requested settings, within safe limits.
+/// Builds the gateway config from a request, and rejects non-loopback listen addresses.
 fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
     if request.service.is_empty() {
         return Err(invalid("service is missing".to_owned()));
