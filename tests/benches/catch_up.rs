@@ -38,7 +38,8 @@ use tests::fixture::{chain, cpu, ports};
 
 const SOURCES: usize = 3;
 
-/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip writing gigabytes of data.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped
+/// because it writes gigabytes of data.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;

@@ -33,13 +33,14 @@ use tokio::time::Instant;
 
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 const BLOCK_ENVELOPES: u32 = 500;
-/// Short, because an update leaves a partial last block that waits for this timeout.
+/// The batch timeout is short, because an update leaves a partial last block that waits for this timeout.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Polling interval for the end of signing.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped
+/// because it takes minutes.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
@@ -120,7 +121,8 @@ async fn run_with_updates(network: &Network, envelopes: usize) -> (f64, u32) {
     (throughput, updates)
 }
 
-/// Computes the configs locally too, so that the next update needs no block read.
+/// Submits config updates continuously. Also computes the resulting configs locally, so that the next update does not
+/// have to read a block.
 async fn update_for_ever(network: &Network, updates: &mut u32) {
     let connection = network.connect().await;
     let admin = Arc::new(network.orderer_admin());

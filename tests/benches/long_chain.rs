@@ -31,7 +31,8 @@ const SEEKS: u64 = 500;
 const SEEK_STEP: u64 = 7_368_787;
 const TIMEOUT: Duration = Duration::from_mins(10);
 
-/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip writing gigabytes of data.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped
+/// because it writes gigabytes of data.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;

@@ -90,7 +90,8 @@ impl Options {
     }
 }
 
-/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped
+/// because it takes minutes.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;

@@ -1,33 +1,34 @@
 //! Conformance vectors, fixtures and process tests.
 //!
-//! | where | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`fixture`] | real processes to test against: binaries, folders, ports, identities, channels |
 //! | [`sim`] | whole Raft and BFT clusters, simulated from a seed |
-//! | [`invariants`] | what must hold in them |
-//! | [`oracle`] | what clients were told, against what the blocks contain |
+//! | [`invariants`] | properties that the simulated clusters must satisfy |
+//! | [`oracle`] | comparison of the responses to clients with the contents of the blocks |
 //!
-//! The suites in `tests/tests`; `cargo suite NAME [WORD]` runs one, and each lists its parts:
+//! The test suites are in `tests/tests`, and each suite lists its modules. Run a suite with `cargo suite NAME [WORD]`.
 //!
-//! | suite | holds |
+//! | suite | contents |
 //! |---|---|
-//! | `node` | the program `orderer`, mostly a single node, and what operators and clients do with it |
-//! | `cluster` | clusters of real nodes: killed, stopped, wiped, exchanged; what peers may not send |
+//! | `node` | the `orderer` binary, mostly as a single node, as operators and clients use it |
+//! | `cluster` | clusters of real nodes that are killed, stopped, wiped or replaced; invalid peer messages |
 //! | `agents` | members of a channel with their agents: money, payment channels, paid requests |
-//! | `pages` | the commands of the manual, as they stand there |
+//! | `pages` | the commands in the manual, run verbatim |
 //! | `conformance` | the vectors of `tests/vectors`, run through the code paths of the node |
-//! | `simulation` | simulated clusters, one a seed |
-//! | `compatibility` | documents against sources: rules and their tests, crate edges, links, texts of messages |
+//! | `simulation` | simulated clusters, one per seed |
+//! | `compatibility` | consistency of the docs with the code: rules and their tests, crate dependencies, links, message texts |
 //! | `hsm` | nodes, `ordain` and agents with their keys in a token; needs `softhsm2` |
 //! | `root` | cut links, full disks, an installation; needs root |
-//! | `ethereum` | ether that comes to a channel and leaves it again, with a real Ethereum node; needs `anvil` |
+//! | `ethereum` | deposits and redemptions of ether, with a real Ethereum node; needs `anvil` |
 //! | `s3` | an archive on a real S3 server that fails in several ways; needs `weed` |
 //!
-//! `tests/benches` measures; the head of each file says what, and how it is called.
+//! `tests/benches` contains the benchmarks. The comment at the top of each file describes what it measures and how to
+//! run it.
 //!
 //! Nothing imports this crate.
 
-// A module with parts is NAME/mod.rs.
+// A module with submodules is stored as NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
 pub mod fixture;

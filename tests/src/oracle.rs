@@ -1,4 +1,4 @@
-//! What clients were told, held against what the blocks contain.
+//! Compares the responses that clients received with the contents of the blocks.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use protos::block::{Hash, is_config_block};
 use protos::{BlockNumber, SealedBlock};
 
-/// Notes what happened to every envelope and block that clients saw. Shared by all tasks of a test.
+/// Records the outcome of every envelope and every block that clients received. Shared by all tasks of a test.
 #[derive(Default)]
 pub struct Oracle {
     noted: Mutex<Noted>,
@@ -16,30 +16,30 @@ pub struct Oracle {
 
 #[derive(Default)]
 struct Noted {
-    /// Each with its place in the order of sending.
+    /// The sent envelopes, each with its position in the send order.
     sent: HashMap<Bytes, usize>,
     acknowledged: HashSet<Bytes>,
-    /// Each with the text of its refusal.
+    /// The rejected envelopes, each with its rejection message.
     refused: HashMap<Bytes, String>,
     delivered: BTreeMap<BlockNumber, Hash>,
     contradictions: Vec<String>,
 }
 
-/// How much was noted so far.
+/// Counts of the events recorded so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Envelopes handed to a stream.
+    /// Envelopes written to a stream.
     pub sent: usize,
-    /// Envelopes answered with SUCCESS.
+    /// Envelopes acknowledged with SUCCESS.
     pub acknowledged: usize,
-    /// Envelopes that were refused with the promise that they are in no block.
+    /// Envelopes that were rejected with the guarantee that they are not in any block.
     pub refused: usize,
-    /// Blocks that came over a deliver stream.
+    /// Blocks received on a deliver stream.
     pub delivered: usize,
 }
 
 impl Oracle {
-    /// An envelope is handed to a stream. Each one is sent once only.
+    /// Records that an envelope was written to a stream. Each envelope may be sent only once.
     pub fn sent(&self, envelope: &Bytes) {
         let mut noted = self.noted();
         let place = noted.sent.len();
@@ -49,17 +49,18 @@ impl Oracle {
         );
     }
 
-    /// The node answered an envelope with SUCCESS, and so promised that it will be in a block.
+    /// Records that the node acknowledged an envelope with SUCCESS, which guarantees that the envelope will be in a
+    /// block.
     pub fn acknowledged(&self, envelope: &Bytes) {
         self.noted().acknowledged.insert(envelope.clone());
     }
 
-    /// The node refused an envelope with a text that promises that it is in no block.
+    /// Records that the node rejected an envelope with a message that guarantees that the envelope is not in any block.
     pub fn refused(&self, envelope: &Bytes, info: &str) {
         self.noted().refused.insert(envelope.clone(), info.to_owned());
     }
 
-    /// A block came over a deliver stream. Two different ones at a number are a contradiction.
+    /// Records a block received on a deliver stream. Two different blocks with the same number are a violation.
     pub fn delivered(&self, block: &SealedBlock) {
         let mut noted = self.noted();
         let known = *noted.delivered.entry(block.number()).or_insert(*block.hash());
@@ -70,7 +71,7 @@ impl Oracle {
         }
     }
 
-    /// How much was noted so far.
+    /// Returns the counts of the events recorded so far.
     pub fn counts(&self) -> Counts {
         let noted = self.noted();
         Counts {
@@ -81,7 +82,7 @@ impl Oracle {
         }
     }
 
-    /// How many have no answer, of those sent while [`Counts::sent`] was within `places`.
+    /// Returns the number of envelopes that were sent while [`Counts::sent`] was within `places` and have no response.
     pub fn unanswered(&self, places: Range<usize>) -> usize {
         let noted = self.noted();
         let asked = noted.sent.iter().filter(|(_, place)| places.contains(place));
@@ -90,16 +91,17 @@ impl Oracle {
             .count()
     }
 
-    /// The newest block that a client saw.
+    /// Returns the number of the newest block that a client has received.
     pub fn newest_delivered(&self) -> Option<BlockNumber> {
         self.noted().delivered.last_key_value().map(|(number, _)| *number)
     }
 
-    /// Holds everything noted against a whole chain, from block 0 on. Returns what is wrong.
+    /// Checks all recorded events against a complete chain that starts at block 0. Returns the violations of these
+    /// rules:
     ///
-    /// - What was acknowledged is in a block, and nothing is there twice.
-    /// - What was delivered is still there, unchanged.
-    /// - Nothing is there that nobody sent, or that was refused.
+    /// - Every acknowledged envelope is in a block, and no envelope appears twice.
+    /// - Every delivered block is still in the chain, unchanged.
+    /// - The chain contains no envelope that was rejected or never sent.
     pub fn judge(&self, chain: &[SealedBlock]) -> Vec<String> {
         let noted = self.noted();
         let mut wrong = noted.contradictions.clone();
@@ -149,7 +151,7 @@ fn has(chain: &[SealedBlock], number: BlockNumber, hash: &Hash) -> bool {
         .is_some_and(|block| block.number() == number && block.hash() == hash)
 }
 
-/// How often each envelope stands in the data blocks of `chain`.
+/// Counts the occurrences of each envelope in the data blocks of `chain`.
 fn occurrences(chain: &[SealedBlock], wrong: &mut Vec<String>) -> HashMap<Bytes, usize> {
     let mut found = HashMap::new();
     for sealed in chain {

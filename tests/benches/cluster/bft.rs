@@ -28,7 +28,7 @@ const CHECKED_BLOCKS: usize = 21;
 const CHECK_PAUSE: Duration = Duration::from_millis(47);
 /// Duration of the load under which the steps are measured. It outlasts the probes.
 const PROBED_SECONDS: usize = 6;
-/// The load signs its envelopes first.
+/// Delay before the probes start, because the load generator signs its envelopes first.
 const PROBES_DELAY: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run() {
@@ -48,7 +48,7 @@ pub(crate) async fn run() {
     );
 }
 
-/// Raft and BFT with the same keys and blocks.
+/// Returns a Raft spec and a BFT spec with the same key type and batch settings.
 fn specs() -> [ClusterSpec; 2] {
     let mut raft = ClusterSpec::of(NODES);
     raft.key = KeyType::P256;

@@ -46,7 +46,8 @@ const PARTS: [Part; 7] = [
     ("bft", || Box::pin(bft::run())),
 ];
 
-/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped
+/// because it takes minutes.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;

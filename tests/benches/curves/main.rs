@@ -9,8 +9,8 @@
 //! | `latency.svg` | latency to the block by load, up to 90 % of the throughput just measured with the same number of streams |
 //! | `blocks.svg` | CPU time per block by chain length |
 //!
-//! The last plot covers only Ordain, on a channel without Raft, because only there can a long chain be written without
-//! ordering it.
+//! The last plot covers only Ordain on a channel without Raft, because that is the only case in which a long chain can
+//! be written without ordering it.
 //!
 //! | variable | default | meaning |
 //! |---|---|---|
@@ -78,7 +78,8 @@ impl Options {
     }
 }
 
-/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the minutes of load.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped
+/// because it takes minutes.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;

@@ -26,7 +26,7 @@ use super::{per_second, row};
 /// Number of messages per run.
 const MESSAGES: usize = 10_000;
 const BLOCK_MESSAGES: usize = 500;
-/// Below the threshold for batch signature verification.
+/// Number of messages in a small batch, which is below the threshold for batch signature verification.
 const BATCH_MESSAGES: usize = 20;
 /// Number of blocks that a lagging agent folds together.
 const TOGETHER: usize = 64;
@@ -76,7 +76,7 @@ fn tell(what: &str, took: Duration) {
     row(&what, &rate, "8,000");
 }
 
-/// Builds the openings of all pairs. Every `bad`th opening has a wrong signature.
+/// Builds the opening messages of all pairs. One in every `bad` messages has an invalid signature.
 fn open_but(pairs: &[Pair], bad: usize) -> impl Iterator<Item = Bytes> {
     pairs.iter().enumerate().map(move |(place, pair)| {
         let mut terms = pair.terms();
@@ -224,8 +224,9 @@ fn key(number: u16) -> AccountKey {
     AccountKey::from_seed(seed)
 }
 
-/// Verifies signatures individually and in a batch: valid ones, invalid ones, and ones by small-order keys, for which
-/// the two methods disagree under other rules. Returns the number of disagreements and the total.
+/// Verifies signatures both individually and in a batch. The signatures are valid, invalid, or made with small-order
+/// keys, for which the two methods disagree under other verification rules. Returns the number of disagreements and the
+/// number of signatures.
 fn different_verdicts(tag: &ChannelTag) -> (usize, usize) {
     const PURPOSE: Purpose = Purpose {
         module: "bench",

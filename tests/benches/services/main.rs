@@ -38,7 +38,7 @@ const PARTS: [Part; 5] = [
     ("guard", || Box::pin(guard::run())),
 ];
 
-/// `cargo bench` passes `--bench`. Without it, as with `--all-targets`, skip the load.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped.
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if !arguments.iter().any(|argument| argument == "--bench") {
@@ -58,7 +58,7 @@ fn main() {
     println!("| measured | value | should be |\n|---|---|---|");
     for (name, part) in PARTS {
         if chosen.is_empty() || chosen.iter().any(|word| *word == name) {
-            // A runtime per part stops any tasks that the part leaves running.
+            // Each part has its own runtime, so that any tasks that the part leaves running are stopped.
             let runtime = Runtime::new().expect("the runtime should start");
             runtime.block_on(part());
         }

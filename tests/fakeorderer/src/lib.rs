@@ -59,7 +59,7 @@ pub struct Faults {
     pub height_max: Option<usize>,
     /// Responds with `NOT_FOUND` to a deliver request that starts at this block.
     pub pruned: Option<u64>,
-    /// Lacks the blocks from 2 up to this one.
+    /// Simulates pruning of the blocks from block 2 up to this block number.
     pub pruned_below: Option<u64>,
 }
 
@@ -98,7 +98,7 @@ impl Chain {
     }
 }
 
-/// The default channel, used by requests that name no channel and by the shorthand methods.
+/// The default channel, used by the shorthand methods and by requests that do not specify a channel.
 pub const CHANNEL: &str = "test";
 
 impl FakeOrderer {
@@ -111,7 +111,7 @@ impl FakeOrderer {
         Self::start_with(faults, empty_blocks, Arc::default(), tls).await
     }
 
-    /// Starts another orderer that shares this one's chains.
+    /// Starts another orderer that shares this orderer's chains.
     pub async fn start_beside(&self, faults: Faults) -> (Arc<Self>, SocketAddr) {
         Self::start_with(faults, self.empty_blocks, self.chains.clone(), None).await
     }

@@ -1,4 +1,4 @@
-//! Acknowledgements are true, and no envelope appears in the chain more often than it was sent.
+//! Every acknowledgement is honoured, and no envelope appears in the chain more often than it was sent.
 //!
 //! - An outcome `Ok(n)` (level `committed`) means that the envelope is permanently in block n.
 //! - An accepted submission (level `accepted`) gets such an outcome, unless the node crashed first, left the channel,

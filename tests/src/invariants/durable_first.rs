@@ -83,7 +83,7 @@ impl DurableFirst {
         self.disks[node] = disk;
     }
 
-    /// The ledger of `node` is synced up to `height`.
+    /// Records that the ledger of `node` is synced up to `height`.
     pub fn ledger_synced(&mut self, node: usize, height: Height) {
         let disk = &mut self.disks[node];
         disk.height = disk.height.max(height);

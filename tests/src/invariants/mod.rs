@@ -10,7 +10,7 @@
 //! | [`same_voters`] | all members have the same voters after the same entry |
 //! | [`votes`] | a node that lost its log does not vote |
 //! | [`mod@bft`] | additional invariants of BFT channels |
-//! | [`acknowledged`] | acknowledgements are true, and no envelope appears more often than it was sent |
+//! | [`acknowledged`] | acknowledgements are honoured, and no envelope appears more often than it was sent |
 //!
 //! Each checker describes a violation in a message that begins with its own name. Checkers rely only on the observed
 //! actions of the nodes.

@@ -22,7 +22,7 @@ pub struct Written {
 }
 
 impl NoFork {
-    /// `node` has written `block`.
+    /// Records that `node` has written `block`.
     pub fn written(&mut self, node: usize, block: &Block) -> Result<(), Violation> {
         let header = block.header.as_ref().ok_or("no_fork: a block without header")?;
         let number = usize::try_from(header.number).unwrap_or(usize::MAX);

@@ -11,7 +11,7 @@ use super::Violation;
 pub struct SameVoters(BTreeMap<u64, (Vec<ConsenterId>, usize)>);
 
 impl SameVoters {
-    /// `node` has these voters after the entry at `index`.
+    /// Records that `node` has these voters after the entry at `index`.
     pub fn has(&mut self, node: usize, index: u64, voters: &[ConsenterId]) -> Result<(), Violation> {
         let (known, first) = self.0.entry(index).or_insert_with(|| (voters.to_vec(), node));
         if known == voters {

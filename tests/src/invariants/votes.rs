@@ -25,12 +25,12 @@ pub struct Votes {
 enum Loss {
     /// The node knows its former ID and must no longer vote under it.
     Known(ConsenterId),
-    /// The node had this ID but does not know it, and has no entry from a leader yet.
+    /// The node had this ID but no longer knows it, and has not received an entry from a leader yet.
     Unknown(ConsenterId),
 }
 
 impl Votes {
-    /// `node` has lost its log, and still knows that it was `id`.
+    /// Records that `node` has lost its log but still knows that its ID was `id`.
     pub fn lost_log(&mut self, node: usize, id: ConsenterId) {
         self.losses.insert(node, Loss::Known(id));
     }
@@ -42,7 +42,7 @@ impl Votes {
         self.losses.insert(node, Loss::Unknown(id));
     }
 
-    /// `node` has written an entry or a checkpoint to its log.
+    /// Records that `node` has written an entry or a checkpoint to its log.
     pub fn has_log(&mut self, node: usize) {
         if matches!(self.losses.get(&node), Some(Loss::Unknown(_))) {
             self.losses.remove(&node);

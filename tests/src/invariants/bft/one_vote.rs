@@ -1,7 +1,7 @@
 //! A member votes for one proposal per view and sequence, even across crashes, and never in a view that it has left.
 //!
-//! When a new view makes members finish a proposal, their Commits name the proposal's view but count in the new view,
-//! as their nonces indicate. Source: `docs/spec/bft.md` §3.5, §3.8, §3.11.
+//! When members finish a proposal in a new view, their Commits carry the proposal's original view but count as votes in
+//! the new view, as their nonces indicate. Source: `docs/spec/bft.md` §3.5, §3.8, §3.11.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -25,7 +25,7 @@ pub struct OneVote {
     left: BTreeMap<usize, u64>,
     /// The sender of each block signature.
     signers: BTreeMap<Bytes, usize>,
-    /// The earlier votes of members that lost their disks and have seen no evidence of that yet.
+    /// The earlier votes of members that have lost their disks and have not detected the loss yet.
     forgotten: BTreeMap<usize, OneVote>,
 }
 

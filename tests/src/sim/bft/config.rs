@@ -91,7 +91,7 @@ pub(super) struct Update {
     members: Vec<MemberEntry>,
     #[prost(message, optional, tag = "2")]
     settings: Option<Settings>,
-    /// The version that it replaces.
+    /// The config version that the update replaces.
     #[prost(uint64, tag = "3")]
     version: u64,
 }

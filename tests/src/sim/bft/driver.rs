@@ -98,7 +98,7 @@ impl World<Bft> {
         self.persist(run, number, write)
     }
 
-    /// Validates a proposal against the config that is current now.
+    /// Validates a proposal against the current config.
     fn validate(&mut self, run: Run, token: u64) -> SimResult {
         let Some((proposal, expected)) = self
             .member(run)

@@ -1,4 +1,4 @@
-//! Loss of durable data, which hits at most one honest member.
+//! Loss of durable data, which affects at most one honest member.
 
 use std::sync::Arc;
 

@@ -64,8 +64,8 @@ pub(super) fn requests_of(block: &Block) -> Vec<RequestId> {
 }
 
 impl World<Bft> {
-    /// Checks an appended block against `rules`, the config before it. If this node decided it, the commits of a quorum,
-    /// less the Byzantine members, must be durable.
+    /// Checks an appended block against `rules`, the config that precedes the block. If this node decided the block,
+    /// the commits of a quorum, excluding Byzantine members, must be durable.
     pub(super) fn check_written(
         &mut self,
         run: Run,

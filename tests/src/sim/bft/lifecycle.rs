@@ -91,7 +91,7 @@ impl World<Bft> {
             VoteHistory::Nothing => was_member_before_tip(ledger, node)?,
         };
         let rules = Arc::new(ledger.current_rules()?);
-        // A simulated chain is short enough to pass whole.
+        // A simulated chain is short enough to pass all of its blocks to the core.
         let newest_blocks: Vec<_> = ledger.blocks_from(1).map(|block| (**block).clone()).collect();
         let is_intact = self.bug.is_none() && !self.nodes[node].is_byzantine && self.wiped != Some(node);
         if is_intact && let Some(own) = config.own_id.and_then(|id| config.member(id)) {
@@ -128,7 +128,7 @@ impl World<Bft> {
         let has_pending = has_pending(last.as_ref());
         self.flush_log(run, last.filter(|_| !self.has_bug(Bug::PendingNotSaved)))?;
         if self.member(run).is_none() {
-            return Ok(()); // it crashed while flushing
+            return Ok(()); // the node crashed while flushing
         }
         self.sync_ledger(run)?;
         if is_halt {

@@ -34,9 +34,9 @@ const HISTORY_LEN: usize = 60;
 
 pub(super) struct Adversary {
     rng: Rng,
-    /// By node.
+    /// The strategy of each node.
     strategies: Vec<Strategy>,
-    /// By view and sequence.
+    /// The equivocations, keyed by view and sequence.
     forks: BTreeMap<(u64, u64), Equivocation>,
     /// View data that any Byzantine member has received.
     view_data: VecDeque<SignedViewData>,
@@ -69,7 +69,7 @@ struct Strategy {
     /// Corrupts encodings.
     garbles: u64,
     sends_unsolicited: u64,
-    /// The receivers whose messages it currently drops.
+    /// The receivers to which the member currently sends no messages.
     ignored: [bool; NODES],
 }
 

@@ -80,7 +80,7 @@ impl Adversary {
         })
     }
 
-    /// A block signature does not name its view, so it is valid in every view.
+    /// Signs a proposal. A block signature does not include its view, so it is valid in every view.
     pub(super) fn sign(&mut self, sender: &Sender<'_>, proposal: &Proposal) -> Signature {
         let mut nonce = [0; 24];
         nonce[..8].copy_from_slice(&self.rng.next_u64().to_be_bytes());
