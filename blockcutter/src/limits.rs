@@ -11,13 +11,13 @@ pub struct BatchLimits {
 /// An invalid set of limits (`docs/spec/rules.md` §8.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LimitsError {
-    /// No message would fit.
+    /// The maximum message count is 0, so no message would fit in a batch.
     #[error("max message count is 0")]
     NoMessages,
-    /// No byte would fit.
+    /// The absolute size limit is 0, so no message would be accepted.
     #[error("absolute max bytes is 0")]
     NoAbsoluteBytes,
-    /// Every message would be cut alone.
+    /// The preferred size is 0, so every message would get its own batch.
     #[error("preferred max bytes is 0")]
     NoPreferredBytes,
     /// The preferred size is above the absolute one.

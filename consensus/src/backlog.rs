@@ -47,7 +47,7 @@ impl Backlog {
         }
     }
 
-    /// Ignores offers that are still in the mailbox.
+    /// Returns true if the backlog is empty. Offers that are still in the mailbox are not counted.
     pub(crate) fn is_empty(&self) -> bool {
         self.offers.is_empty() && self.submissions.len() == 0
     }
@@ -103,8 +103,8 @@ impl Backlog {
             .collect()
     }
 
-    /// Resolves all open tickets. Submissions passed to the core may be in a block, so their outcome is unknown for
-    /// `reason`; the others fail as halted.
+    /// Resolves all open tickets. Submissions that were passed to the core may be in a block, so they resolve as
+    /// unknown, with `reason` as the cause. All other submissions fail as halted.
     pub(crate) fn end(&mut self, reason: String) {
         self.open
             .resolve(self.last_submitted, &Err(TicketError::Unknown { reason }));

@@ -8,7 +8,7 @@ use crate::limits::BatchLimits;
 #[derive(Debug, Default)]
 #[must_use = "dropping the batches loses their envelopes"]
 pub struct Ordered {
-    /// Complete batches, in order. None is empty.
+    /// The complete batches, in order. Every batch contains at least one envelope.
     pub batches: Batches,
     /// True while an incomplete batch is pending. The batch timer must run only during that time.
     pub pending: bool,

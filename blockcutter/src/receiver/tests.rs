@@ -11,7 +11,7 @@ use protos::wire::common;
 
 use super::*;
 
-/// An envelope of `size` bytes that carries `name`, which must not be longer.
+/// Returns an envelope of `size` bytes that contains `name`. The name must not be longer than `size`.
 fn envelope(name: &str, size: usize) -> Envelope {
     let payload = vec![
         0;

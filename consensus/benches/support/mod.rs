@@ -184,7 +184,7 @@ pub(crate) fn report(what: &str, envelopes: usize, started: Instant) {
     println!("{what:<48} {nanoseconds:>6} ns per envelope");
 }
 
-/// `count` times the factor on the command line.
+/// Returns `count` multiplied by the factor passed on the command line.
 pub(crate) fn scaled(count: usize) -> usize {
     let factor = std::env::args().find_map(|argument| argument.parse().ok());
     count * factor.unwrap_or(1_usize)

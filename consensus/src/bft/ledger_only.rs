@@ -50,7 +50,8 @@ pub fn is_truncated(
     blocks.any(|block| reach.lacks_vote_for(block, own, &verify))
 }
 
-/// Records that a log lacks votes. The evidence may not be among the newest blocks at the next start.
+/// Returns the write that marks a log as incomplete. The mark is needed because the block that proves the loss may no
+/// longer be among the newest blocks at the next start.
 pub(super) fn mark_incomplete(id: ConsenterId) -> LogWrite {
     LogWrite {
         identity: Some(Identity::without_log(
@@ -204,7 +205,7 @@ fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u
     })
 }
 
-/// The ledger may be behind the log, but only temporarily.
+/// Compares the log records with the ledger. The ledger may temporarily be behind the log.
 fn check_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
     let voted = records.iter().filter_map(|record| match record {
         Record::Proposed { pre_prepare, .. } => Some(pre_prepare.seq),

@@ -40,7 +40,7 @@ pub(super) struct InitialState {
     pub(super) new_log: Option<LogWrite>,
 }
 
-/// `seed` must be unique for each chain. Performs blocking I/O.
+/// Loads the initial state of a chain. `seed` must be unique for each chain. Performs blocking I/O.
 pub(super) fn open(
     support: &dyn ConsenterSupport,
     log: &dyn Wal,
@@ -69,8 +69,8 @@ pub(super) fn open(
         // rely on.
         VoteHistory::Copy => true,
         VoteHistory::Nothing if config.members.len() == 1 => false,
-        // A node has signed no block before its first block as a member. If it has lost its blocks too, the core
-        // detects its signatures.
+        // A node cannot have signed a block before it became a member. If the node has also lost its blocks, the core
+        // detects the node's signatures in the fetched blocks.
         VoteHistory::Nothing => is_marked_lost(&found) || was_member_before(support, &newest)?,
     };
     let new_log = new_log(&found, &kept, id);
@@ -149,7 +149,7 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
 }
 
 /// Returns the accepted envelopes of the previous run that are not yet in a block. Other members may have ordered some
-/// of them since, so all are dropped if a block cannot be searched.
+/// of them in the meantime, so all of them are dropped if a block cannot be searched.
 fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request> {
     let mut waiting = BTreeMap::new();
     for (index, one) in left.envelopes.into_iter().enumerate() {

@@ -1,6 +1,6 @@
-//! Requests from this node's clients that are already in blocks. A client that resubmits one gets an error. A client
-//! whose envelope was ordered before it first reached this node does not, because it is not at fault
-//! (`docs/spec/bft.md` §3.2).
+//! Requests from this node's clients that are already in blocks. A client that resubmits such a request gets an error.
+//! If an envelope was ordered before it first reached this node, the client gets no error, because the client is not at
+//! fault (`docs/spec/bft.md` §3.2).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Mutex;

@@ -373,7 +373,7 @@ fn slot_value(metadata: &BlockMetadata) -> Result<Bytes, BadProposal> {
     value.ok_or(BadProposal::Unreadable { part: "metadata" })
 }
 
-/// Copies the entries once.
+/// Encodes the payload of a proposal, copying the entries only once.
 fn encode_payload(data: &BlockData, metadata: &BlockMetadata) -> Bytes {
     let metadata = metadata.encode_to_vec();
     let data_head = der::head(OCTET_STRING, data.encoded_len());

@@ -15,7 +15,7 @@ pub enum Record {
         pre_prepare: PrePrepare,
         prepare: Prepare,
     },
-    /// A quorum is prepared, and this member is bound to the proposal.
+    /// A quorum has prepared the proposal, and this member is locked on it.
     Commit(Commit),
     /// The member has entered a view after this sequence.
     NewView(ViewMetadata),

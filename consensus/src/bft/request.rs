@@ -19,8 +19,9 @@ const CACHED_CREATORS_MAX: usize = 32;
 /// Larger creators are not cached. An identity with its certificate is about 1 KiB.
 const CACHED_CREATOR_BYTES_MAX: usize = 4096;
 
-/// Identifies a request within this node. Two ids are equal if and only if the requests have the same [`RequestInfo`],
-/// whose transaction id would require hashing the creator's certificate for every envelope.
+/// Identifies a request within this node. Two ids are equal if and only if the requests have the same [`RequestInfo`].
+/// The transaction id is not used, because computing it would require hashing the creator's certificate for every
+/// envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId {
     /// SHA-256 of the nonce, or of the config update.

@@ -21,9 +21,9 @@ pub enum SignatureError {
     NotFromSender(u64),
     #[error("cannot decode the signed parts of the block signature")]
     Malformed,
-    #[error("block signature names another signer")]
+    #[error("the signer id in the block signature does not match the sender")]
     SignerMismatch,
-    #[error("block signature is for another block")]
+    #[error("block signature is for a different block")]
     WrongBlock,
     #[error("signer {0} is not a member")]
     NotMember(ConsenterId),

@@ -107,8 +107,8 @@ impl MemberChange {
         }
     }
 
-    /// Checks that the new set of `members` has a quorum, given the `active` members. Sets of up to two members may add
-    /// a third that is not running yet.
+    /// Checks that the new set of `members` has a quorum, given the `active` members. The quorum is not checked for an
+    /// addition or rotation if the new set has at most two members.
     pub fn check_quorum(self, members: usize, active: &[ConsenterId]) -> Result<(), MembershipError> {
         let alive_without = |gone: Option<ConsenterId>| {
             let others = active.iter().filter(|id| Some(**id) != gone);

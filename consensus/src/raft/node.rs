@@ -46,7 +46,7 @@ pub(super) enum TickResult {
     LostQuorum,
 }
 
-/// Like raft-rs's `Ready`, in our types.
+/// The equivalent of raft-rs's `Ready`, using this crate's types.
 #[derive(Debug)]
 pub(super) struct Ready {
     /// The number to pass to [`Node::persisted`].
@@ -71,7 +71,7 @@ pub(super) struct Node {
     raw: RawNode<Window>,
     /// In ascending order.
     voters: Vec<ConsenterId>,
-    /// A voter that was dropped although the log still has it.
+    /// A voter that was dropped although the log still lists it.
     pub(super) missing: Option<ConsenterId>,
     seed: u64,
     election_ticks: usize,
@@ -214,8 +214,8 @@ impl Node {
         self.raw.raft.lead_transferee.map(ConsenterId)
     }
 
-    /// Advances time; starts no election without `may_campaign`. Non-voters forget a silent leader too, unlike in
-    /// raft-rs: they may have been removed.
+    /// Advances time by one tick. Starts an election only if `may_campaign` is true. Unlike in raft-rs, non-voters also
+    /// forget an unresponsive leader, because they may have been removed.
     pub(super) fn tick(&mut self, may_campaign: bool) -> TickResult {
         let led = self.leads();
         if led || (may_campaign && self.raw.raft.promotable()) {
@@ -242,7 +242,7 @@ impl Node {
         self.set_timeout();
     }
 
-    /// Processes a checked message. Responses of non-members are ignored.
+    /// Processes a validated message. Responses from non-members are ignored.
     pub(super) fn step(&mut self, message: Incoming) {
         let may_restore = message.class == MessageClass::Snapshot;
         let _ = self.raw.step(message.into_message());
@@ -252,13 +252,13 @@ impl Node {
         self.set_timeout();
     }
 
-    /// Proposes a block. Returns its index, or none if this node cannot propose now.
+    /// Proposes a block. Returns its index, or `None` if this node cannot propose now.
     pub(super) fn propose(&mut self, data: Bytes) -> Option<u64> {
         self.propose_entry(EntryType::EntryNormal, data)
     }
 
-    /// Proposes a membership change. Returns its index, where raft puts an empty entry if another change is not applied
-    /// yet.
+    /// Proposes a membership change and returns its index. If an earlier change has not been applied yet, raft appends
+    /// an empty entry at that index instead.
     pub(super) fn propose_change(&mut self, change: VoterChange) -> Option<u64> {
         self.propose_entry(EntryType::EntryConfChange, change.encode())
     }
@@ -292,7 +292,7 @@ impl Node {
         self.voters()
     }
 
-    /// Drops a voter that the log still has.
+    /// Drops a voter that the log still lists.
     pub(super) fn drop_voter(&mut self, voter: ConsenterId) {
         self.apply_change(VoterChange::Remove(voter));
         self.missing = Some(voter);
@@ -368,7 +368,7 @@ impl Node {
         self.raw.advance_append_async(ready);
         for sent in output.messages.iter().chain(&output.persisted_messages) {
             if sent.is_snapshot {
-                // If it is lost, the next probe detects that and it is sent again.
+                // If the snapshot is lost, the next probe detects the loss and the snapshot is sent again.
                 self.raw.report_snapshot(sent.to.0, SnapshotStatus::Finish);
             }
         }

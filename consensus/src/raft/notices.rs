@@ -58,9 +58,9 @@ impl Notices {
             Notice::VoteRefused(from) => emit!(
                 warn,
                 self,
-                "Refused its vote to consenter {}: this member has no log and may have forgotten an earlier vote. \
-                 Start the consenters that are down; once there is a leader, remove this member from the channel and \
-                 add it again",
+                "Rejected a vote request from consenter {}: this member has no log and may have forgotten an \
+                 earlier vote. Start the consenters that are down; once there is a leader, remove this \
+                 member from the channel and add it again",
                 from.0
             ),
             Notice::VotesFrom { from: 0 } => emit!(
@@ -78,7 +78,7 @@ impl Notices {
             Notice::VotesFrom { from } => emit!(
                 info,
                 self,
-                "This member started without a log, and cannot be elected before it has entry {from}"
+                "This member started without a log, and cannot be elected until it has received entry {from}"
             ),
             Notice::QuorumLost => {
                 emit!(
@@ -155,9 +155,9 @@ impl Notices {
 
     fn refused(&self, ConsenterId(from): ConsenterId, reason: &str, is_repeated: bool) {
         if is_repeated {
-            emit!(debug, self, "Refused a message of consenter {from}: {reason}");
+            emit!(debug, self, "Rejected a message from consenter {from}: {reason}");
         } else {
-            emit!(warn, self, "Refused a message of consenter {from}: {reason}");
+            emit!(warn, self, "Rejected a message from consenter {from}: {reason}");
         }
     }
 
@@ -218,7 +218,7 @@ impl Notices {
         );
     }
 
-    /// Logs that a block is being written. `now` is the time since a fixed moment.
+    /// Logs that a block is being written. `now` is the time elapsed since a fixed reference point.
     pub(super) fn writing(&mut self, number: BlockNumber, metadata: &ConsenterMetadata, now: Duration) {
         let Some(suppressed) = self.blocks.admit(now) else {
             return;

@@ -79,7 +79,7 @@ fn is_first_of_raft(support: &dyn ConsenterSupport) -> bool {
     kind_before().is_some_and(|kind| kind != ETCDRAFT)
 }
 
-/// Loads the log from disk, replacing it or recording the loss if it is lost.
+/// Loads the log from disk. If the log is lost, either starts a new log or records the loss.
 fn own_log(
     support: &dyn ConsenterSupport,
     tip: &Tip,
@@ -111,8 +111,8 @@ enum LostLog {
     BeginAnew,
 }
 
-/// A channel's only member has no peer to fetch the log from, and no peer relies on its log. It starts a new log if it
-/// is known to have had one for these blocks, or if another consensus type ordered them.
+/// The only member of a channel has no peer to fetch the log from, and no peer relies on its log. The member starts a
+/// new log if it is known to have had a log for these blocks, or if another consensus type ordered the blocks.
 fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_over: bool) -> LostLog {
     let Some(identity) = &found.identity else {
         return match tip.number {

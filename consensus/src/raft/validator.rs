@@ -93,7 +93,8 @@ fn validate(change: &ConfigChange<'_>) -> Result<(), RaftMetadataError> {
     let members = change.old.map_or(Ok(MemberChange::None), |old| {
         MemberChange::between(&current_consenters(old), &change.members.ids, &new)
     });
-    // If too many members change, new ones cannot be told apart; then all certificates are checked like existing ones.
+    // If too many members change, the new members cannot be identified, so all certificates are checked as if they
+    // belonged to existing members.
     let newcomer = members.as_ref().ok().and_then(|change| change.newcomer());
     check_certificates(change.new, &new, newcomer, change.now).map_err(with_context)?;
     check_distinct(&new).map_err(with_context)?;
@@ -152,7 +153,8 @@ fn numbered(serial: Option<&str>) -> String {
     serial.map_or(String::new(), |serial| format!(" with serial number {serial}"))
 }
 
-/// Tools search for this text if a certificate has no chain; details follow it.
+/// Returns the text that tools search for when a certificate does not chain to a trusted CA. The error details follow
+/// this text.
 fn unknown_ca_prefix(error: &TlsCertificateError) -> &'static str {
     match error {
         TlsCertificateError::Chain(ChainError::UnknownAuthority { .. }) => {
@@ -162,7 +164,8 @@ fn unknown_ca_prefix(error: &TlsCertificateError) -> &'static str {
     }
 }
 
-/// A consenter may use one certificate as client and server, but not that of another consenter.
+/// A consenter may use the same certificate as its client and server certificate, but must not use another consenter's
+/// certificate.
 fn check_distinct(consenters: &[Consenter]) -> Result<(), RaftMetadataError> {
     let certificates =
         |one: &Consenter| BTreeSet::from([one.client_tls_cert.clone(), one.server_tls_cert.clone()]);

@@ -33,15 +33,15 @@ pub(super) struct Outgoing {
     pub(super) asks_for_vote: bool,
 }
 
-/// A checked message of another member.
+/// A validated message from another member.
 #[derive(Debug)]
 pub(super) struct Incoming {
     message: Message,
     pub(super) class: MessageClass,
     pub(super) term: u64,
-    /// The sender's commit index; for an append or snapshot that of the leader.
+    /// The sender's commit index. For an append or snapshot, the sender is the leader.
     pub(super) commit: u64,
-    /// The leader has another entry at an index that is committed here: a possible fork.
+    /// The leader has a different entry at an index that is committed locally, which indicates a possible fork.
     pub(super) contradicts: bool,
 }
 
@@ -86,7 +86,7 @@ impl Incoming {
     }
 }
 
-/// Encodes a message of raft-rs.
+/// Encodes a raft-rs message.
 pub(super) fn encode(message: Message) -> Outgoing {
     let to = ConsenterId(message.to);
     let message_type = message.get_msg_type();

@@ -65,7 +65,8 @@ impl Lock {
         }
     }
 
-    /// Counts a member that has dissented in `view`, and returns whether more than `faulty_max` have.
+    /// Records a member that has dissented in `view`, and returns whether more than `faulty_max` members have
+    /// dissented.
     pub(super) fn add_dissenter(
         &mut self,
         from: ConsenterId,
@@ -146,8 +147,8 @@ impl AcceptedProposal {
         at == self.at || at == self.voted_at()
     }
 
-    /// The Prepare and the Commit, if they were sent in this run or belong to `open_view`. A restart forgets which votes were
-    /// sent, and no new vote may follow in a view that was left.
+    /// Returns the Prepare and the Commit, if they were sent in this run or belong to `open_view`. After a restart, the
+    /// member does not know which votes it has sent, and it must not cast a new vote in a view that it has left.
     pub(super) fn own_votes(&self, assist: bool, open_view: Option<u64>) -> [Option<Content>; 2] {
         let is_open = open_view == Some(self.for_view);
         let prepare = (self.has_prepared() || is_open).then(|| self.prepare());

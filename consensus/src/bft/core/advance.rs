@@ -124,7 +124,8 @@ impl BftCore {
         self.round.accept(state, proposal, requests, &mut self.log, ctx);
     }
 
-    /// The position stays open: a correct leader whose proposal was wrongly rejected may send it again.
+    /// Handles an invalid proposal. The position stays open, because a correct leader may resend a proposal that was
+    /// rejected by mistake.
     pub(super) fn on_invalid_proposal(&mut self, proposal: &Proposal, reason: String, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         if !state.is_in_view() {
@@ -265,7 +266,8 @@ impl BftCore {
         true
     }
 
-    /// Delivers a decision from view data. During a fetch, the message is verified again afterwards instead.
+    /// Delivers a decision found in view data. If a fetch is running, cancels the fetch instead, and the message is
+    /// verified again afterwards.
     fn deliver_received(&mut self, from: ConsenterId, decision: Decision, ctx: &mut Step<'_>) {
         if self.sync.is_fetching() {
             self.sync.cancel(ctx);

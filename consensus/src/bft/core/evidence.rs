@@ -24,7 +24,7 @@ pub enum EvidenceError {
     Signature(#[from] SignatureError),
     #[error(transparent)]
     Proposal(#[from] BadProposal),
-    #[error("view data is signed by consenter {0}")]
+    #[error("view data is signed by consenter {0}, not by its sender")]
     NotFromSender(u64),
     #[error("view data is for view {found}, not {expected}")]
     WrongView { found: u64, expected: u64 },
@@ -50,9 +50,11 @@ pub enum EvidenceError {
     InFlightMismatch,
     #[error("NewView reports several prepared proposals")]
     SeveralPrepared,
-    #[error("NewView has no view data")]
+    #[error("NewView message contains no view data")]
     Empty,
-    #[error("NewView has valid view data of {found} members, needs {quorum}: {source}")]
+    #[error(
+        "NewView message contains valid view data from {found} members, but {quorum} are required: {source}"
+    )]
     NoQuorum {
         found: usize,
         quorum: usize,
@@ -80,13 +82,14 @@ pub enum NewViewVerdict {
     /// The message contains this node's next block with a quorum of valid signatures. Deliver the block, then verify
     /// the whole message again.
     BringsDecision(Decision),
-    /// The in-flight rule is undecided, but only this proposal is prepared. The view starts once it is validated and finished.
+    /// The in-flight rule gives no result, but only this proposal is prepared. The view starts once the proposal is
+    /// validated and decided.
     Unvouched(Proposal),
     /// The view starts once the in-flight proposal, if any, is finished. Never [`InFlight::Undecided`].
     Start(InFlight),
 }
 
-/// `own` is the last decision of this node, which leads `next_view`.
+/// Verifies a member's view data on the leader of `next_view`. `own` is the last decision of this node.
 pub fn judge_view_data(
     signed: &SignedViewData,
     sender: ConsenterId,
@@ -247,7 +250,8 @@ impl<'a> Entry<'a> {
         Err(EvidenceError::NotParent(self.signed.signer))
     }
 
-    /// Returns the last decision if it is this node's next block, and its signatures are all valid, distinct and a quorum.
+    /// Returns the last decision if it is this node's next block and its signatures are valid, are from distinct
+    /// members, and form a quorum.
     fn next_decision(self) -> Result<Decision, EvidenceError> {
         let (config, keys) = (self.config, self.keys);
         let decision = Decision {

@@ -123,7 +123,7 @@ fn share_overdue(
     }
 }
 
-/// The other members may have a leader while this member waits for a view.
+/// Sends this member's requests to all other members during a view change, because they may already have a leader.
 fn share_between_views(pool: &mut Pool, members: &Membership, ctx: &mut Step<'_>) {
     let interval = ticks(members.config().complain_timeout);
     for (request, origin, timer) in pool.timers() {

@@ -104,7 +104,8 @@ impl Ledger {
         Ok((block, tip))
     }
 
-    /// Starts the only write. `requests` is empty if the block's requests are not known.
+    /// Starts writing a block. Only one write is in flight at a time. `requests` is empty if the block's requests are
+    /// not known.
     pub(super) fn write(&mut self, block: Block, tip: Tip, requests: Vec<RequestId>, ctx: &mut Step<'_>) {
         let requests = if requests.is_empty() {
             BlockRequests::from_block(&block)

@@ -57,7 +57,8 @@ impl Log {
         self.durable >= write
     }
 
-    /// Blocks are fetched only after this: at the next start, blocks without a log would be evidence of forgotten votes.
+    /// Whether the initial log write is durable. Blocks are fetched only afterwards, because at the next start a ledger
+    /// with blocks but no log would indicate forgotten votes.
     pub(super) fn is_initialized(&self) -> bool {
         self.is_durable(self.first_write)
     }
@@ -110,7 +111,8 @@ impl Log {
         self.first_write = self.record_new_view(state, state.running, true, ctx);
     }
 
-    /// A silent member writes nothing, so that its next start does not mistake the log for a complete one.
+    /// Records the start of a view. A non-voting member writes nothing, so that it does not mistake its log for a
+    /// complete log at the next start.
     pub(super) fn record_new_view(
         &mut self,
         state: Snapshot,

@@ -98,7 +98,7 @@ impl Membership {
         }
     }
 
-    /// Whether the current config lacks this node, or gives it another id.
+    /// Whether the current config omits this node or assigns it a different id.
     pub(super) fn is_evicted(&self) -> bool {
         self.config.own_id != Some(self.own)
     }

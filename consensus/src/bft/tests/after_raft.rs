@@ -109,7 +109,7 @@ async fn stale_raft_log_prevents_voting_after_migration() {
         write_raft_log(id);
         world.append(id, newest.clone());
     }
-    // Without 3, each block has a signature of 4.
+    // With member 3 stopped, every block is signed by member 4.
     for id in [1, 2, 4] {
         world.start(id);
     }

@@ -41,7 +41,7 @@ fn accept_copy_on(world: &World, id: u64) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wiped_member_is_silent_across_restarts_until_vouched_for() {
     let world = World::new(4);
-    // Without 3, each block has a signature of 4.
+    // With member 3 stopped, every block is signed by member 4.
     for id in [1, 2, 4] {
         world.start(id);
     }

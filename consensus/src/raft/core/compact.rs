@@ -43,8 +43,8 @@ impl Checkpoints {
             0 => INTERVAL_DEFAULT,
             interval => interval.min(INTERVAL_MAX),
         };
-        // A member that is catching up creates one checkpoint, at the newest block. None is due if the log has a newer
-        // snapshot from the leader.
+        // A member that is catching up creates only one checkpoint, at the newest block. No checkpoint is due if the
+        // log has a newer snapshot from the leader.
         let is_due = self.bytes >= interval && (self.bytes >= INTERVAL_DEFAULT || !apply.has_more_blocks());
         if !is_due || index <= node.window().base().index {
             return None;

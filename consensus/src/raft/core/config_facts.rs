@@ -23,14 +23,14 @@ pub(super) struct ConfigFacts {
     pub(super) is_raft: bool,
     /// Whether its update writes the value `ConsensusType`.
     pub(super) writes_consensus_type: bool,
-    /// Consenters of the new config; none if its metadata is invalid.
+    /// The consenters of the new config, or `None` if its metadata is invalid.
     pub(super) consenters: Option<Vec<Consenter>>,
     /// The serialized config update, which stays the same when leaders wrap it again. Empty if there is none.
     pub(super) update: Bytes,
 }
 
 impl ConfigFacts {
-    /// Returns none if the entry is not a CONFIG envelope.
+    /// Returns `None` if the entry is not a CONFIG envelope.
     pub(super) fn read(entry: &Bytes) -> Option<Self> {
         let opened = Opened::open(entry.clone()).ok()?;
         if opened.channel_header.r#type != HeaderType::Config as i32 {
@@ -66,7 +66,8 @@ fn value(groups: &BTreeMap<String, ConfigGroup>) -> Option<&ConfigValue> {
     groups.get(ORDERER)?.values.get(CONSENSUS_TYPE)
 }
 
-/// A value is written only if its version differs from that in the read set.
+/// Whether the update writes `ConsensusType`. A value counts as written only if its version differs from its version in
+/// the read set.
 fn writes_it(update: &Envelope) -> Option<bool> {
     let payload = Payload::decode(update.payload.clone()).ok()?;
     let update = ConfigUpdateEnvelope::decode(payload.data).ok()?.config_update;

@@ -128,7 +128,7 @@ impl View<'_> {
     }
 
     /// Treats all members as active, so that the leader and the envelope's owner reach the same result. The quorum was
-    /// checked at submission, and any intervening membership update invalidates this one.
+    /// checked at submission, and any membership update since then invalidates the update being checked.
     fn members_at_recheck(&self) -> Members {
         let ids = self.members.ids().to_vec();
         Members {

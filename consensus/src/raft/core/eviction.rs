@@ -8,10 +8,11 @@
 //! | the newest config of other orderers does not list it | as soon as it has the blocks up to that config |
 //! | the channel has another consensus type | after two election timeouts, so that the others can receive the block |
 //!
-//! Without a leader, a member fetches the newest config from other orderers: its own may be too old to recognize the
-//! leader, or the channel may have changed consensus type. It fetches every four election timeouts, and immediately if
-//! it has no log or a peer uses a newer id. A member removed while it was down is not notified. A member with a log
-//! acts on a config that excludes it only after `EvictionSuspicion` (`docs/spec/behaviour.md` §5.7).
+//! Without a leader, a member fetches the newest config from other orderers, because its own config may be too old to
+//! recognize the leader, or the channel may have changed its consensus type. The member fetches the config every four
+//! election timeouts, and immediately if it has no log or a peer uses a newer id. A member that was removed while it
+//! was down is not notified. A member with a log acts on a config that excludes it only after `EvictionSuspicion` has
+//! elapsed (`docs/spec/behaviour.md` §5.7).
 
 use protos::BlockNumber;
 
@@ -29,7 +30,7 @@ pub(super) struct Eviction {
     asked_at: Option<u64>,
     /// Tick of the last config fetch that was not triggered by eviction suspicion.
     refreshed_at: Option<u64>,
-    /// The newest config does not list this member. It ignores all messages from then on, and writes nothing.
+    /// The newest config does not list this member. From then on, the member ignores all messages and writes nothing.
     is_evicted: bool,
     /// Tick at which the core stops after a change of consensus type.
     ends_at: Option<u64>,
@@ -53,7 +54,7 @@ impl Eviction {
         self.is_evicted
     }
 
-    /// Whether to fetch the newest config now. Repeated after `pause` ticks.
+    /// Returns whether to fetch the newest config now. The fetch is repeated after `pause` ticks.
     pub(super) fn asks(&mut self, now: u64, leaderless: u64, pause: u64) -> bool {
         let has_asked = self.asked_at.is_some_and(|at| now - at < pause);
         let is_due = !self.is_evicted && !has_asked && leaderless >= self.suspicion_after;

@@ -33,7 +33,8 @@ impl HaltProgress {
         }
     }
 
-    /// Starts the deadline. A leader uses half of it to become idle, which may never happen under load.
+    /// Sets the deadline. A leader gets only half of the time limit to become idle, because under load it may never
+    /// become idle.
     pub(super) fn start(&mut self, view: View<'_>, leads: bool) {
         if view.members.ids().len() > 1 {
             let share = if leads { 2 } else { 1 };

@@ -80,7 +80,7 @@ impl RaftCore {
             Err(Refusal::Lost { commit, last }) => {
                 self.lose(with_remedy(&LogLoss::BehindLeader { commit, last }), ctx);
             }
-            // Ids are never reused, so a higher one is newer than ours.
+            // Ids are never reused, so a higher id is newer than this member's id.
             Err(Refusal::WrongAddressee { to, own }) if to > own => {
                 ctx.notice(Notice::AddressedAs(to));
                 self.leave(ctx);

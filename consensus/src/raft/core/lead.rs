@@ -42,14 +42,15 @@ pub(super) struct QueuedEnvelope {
     pub(super) envelope: Envelope,
     pub(super) kind: SubmissionKind,
     pub(super) config_seq: ConfigSeq,
-    /// Position in this node's pending queue, if it is its own.
+    /// Position in this node's pending queue, if the envelope was submitted on this node.
     pub(super) own: Option<Arrival>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Leadership {
     leading: Option<LeaderState>,
-    /// Number of leadership transfers under the current config for an envelope that changes this member.
+    /// Number of leadership transfers, under the current config, that were caused by a config update that changes this
+    /// member.
     transfers: u32,
     /// Batch timers armed so far.
     timers: u64,
@@ -114,8 +115,9 @@ impl LeaderState {
     }
 }
 
-/// Queue position for envelopes of a removed member: before any config update. An update may add the member again under
-/// a new id, and it then treats envelopes that are in no block up to that update as lost (`saved`).
+/// Returns the queue position for envelopes from a removed member, which is before any config update. An update may add
+/// the member again under a new id, and the member then treats envelopes that were not ordered before that update as
+/// lost (`saved`).
 fn first_config(queue: &VecDeque<QueuedEnvelope>) -> usize {
     let is_config = |queued: &QueuedEnvelope| queued.kind == SubmissionKind::Config;
     queue.iter().position(is_config).unwrap_or(queue.len())
@@ -201,7 +203,7 @@ impl Leadership {
         }
     }
 
-    /// Follows raft's role: creates or drops the leader's state.
+    /// Creates or drops the leader state to match the current Raft role.
     pub(super) fn follow_role(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
         let term = view.node.leads().then(|| view.node.term());
         if self.leading.as_ref().map(|leading| leading.term) == term {
@@ -423,7 +425,8 @@ impl Proposer<'_> {
         true
     }
 
-    /// Arms the timer while envelopes are pending. A cut that leaves some does not restart it.
+    /// Arms the batch timer while envelopes are pending. A cut that leaves envelopes pending does not restart the
+    /// timer.
     fn retime(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) {
         match (leading.cutter.is_pending() && !leading.is_overdue, leading.timer) {
             (true, None) => {

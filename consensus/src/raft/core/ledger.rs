@@ -170,7 +170,8 @@ impl RaftCore {
             return;
         }
         if self.voting.has_log_of_later_id() && self.log.is_foreign() {
-            // A write would replace that log. A follower fetches the blocks without writing to it.
+            // A write would replace the log that belongs to the later id. A follower fetches the blocks without writing
+            // to the log.
             return self.leave(ctx);
         }
         self.voting.join_existing(ctx);

@@ -32,7 +32,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    /// Combines block metadata and config; an error if they do not match.
+    /// Combines the block metadata with the consenters of the config. Returns an error if they do not match.
     pub(super) fn new(consenters: Vec<Consenter>, metadata: &BlockMetadata) -> Result<Self, StateError> {
         let ids = consenter_ids(metadata, consenters.len())?;
         Ok(Self {
@@ -67,7 +67,8 @@ impl Membership {
         after
     }
 
-    /// Remaining members keep their ids, also with a replaced certificate; new members get the next id.
+    /// Assigns ids to the new consenters. Remaining members keep their ids, even if their certificate was replaced, and
+    /// new members get the next unused id.
     fn renumber(&mut self, new: &[Consenter]) {
         let rotated = match MemberChange::between(&self.consenters, &self.ids, new) {
             Ok(MemberChange::Rotate { id, index }) => Some((index, id)),
@@ -97,7 +98,7 @@ impl Membership {
         self.raft_index
     }
 
-    /// Whether an id was assigned that is no longer in use.
+    /// Whether any previously assigned id is no longer in use.
     pub(super) fn has_removed_any(&self) -> bool {
         self.next_id > self.ids.len() as u64 + 1
     }

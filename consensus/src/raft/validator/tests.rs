@@ -51,7 +51,7 @@ fn check_change(old: Option<&Bundle>, new: &Bundle, active: &[u64]) -> Result<()
     RaftValidator.validate(&change).map_err(|error| error.to_string())
 }
 
-/// A consenter of the vectors' orderer organisation that is in no channel.
+/// Returns a consenter that belongs to the orderer organisation of the test vectors and is not a member of any channel.
 fn fourth() -> Consenter {
     let folder = "crypto/ordererOrganizations/ord.vec.test/orderers/o4.ord.vec.test/tls/server.crt";
     consenter("o4.ord.vec.test", folder)

@@ -61,11 +61,11 @@ pub(in crate::raft) enum Refusal {
     },
     #[error("entry {index} has unsupported type {kind}")]
     EntryType { index: u64, kind: i32 },
-    #[error("entry {index} is not a membership change of one member")]
+    #[error("entry {index} is not a valid single-member configuration change")]
     ConfChange { index: u64 },
     #[error("entry {index} is not a block")]
     NoBlock { index: u64 },
-    #[error("entry {index} has block {found}, but block {expected} should follow")]
+    #[error("entry {index} contains block {found}, expected block {expected}")]
     BlockNumber { index: u64, found: u64, expected: u64 },
     #[error("this message type must not contain entries or a snapshot")]
     Surplus,
@@ -74,7 +74,7 @@ pub(in crate::raft) enum Refusal {
     #[error("the follower acknowledges entry {index}, but this leader's last entry is {last}")]
     Unsent { index: u64, last: u64 },
     #[error(
-        "the follower acknowledges entry {index} of term {term}, but this leader's entry is of term {own}"
+        "the follower acknowledges entry {index} with term {term}, but this leader's entry has term {own}"
     )]
     OtherEntry { index: u64, term: u64, own: u64 },
     /// The local log is incomplete; the sender is not at fault.
@@ -130,9 +130,9 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
     Ok(incoming)
 }
 
-/// Bounds the memory that decoding takes. Every message of an honest member passes.
+/// Limits the memory used for decoding. Every message from a correct member is within these limits.
 fn check_limits(message: &[u8]) -> Result<(), LimitError> {
-    // Field numbers of `raftpb.Message`, and below of its `Entry` and `Snapshot`.
+    // The numbers here and below are field numbers of `raftpb.Message`, `Entry` and `Snapshot`.
     let (entries, snapshots) = (|| contents(message, 7), || contents(message, 9));
     let entries_max = LIST_ELEMENTS_FLOOR.max(message.len() / ENTRY_BYTES_MIN);
     LimitError::check(entries().count(), entries_max, "entries")?;
@@ -161,7 +161,8 @@ fn check_addresses(from: ConsenterId, message: &raftpb::Message, node: &Node) ->
     Ok(())
 }
 
-/// Refuses message types that are local, for reads, of other versions, or forwarded proposals.
+/// Classifies a message type. Rejects local message types, read requests, types from other versions, and forwarded
+/// proposals.
 fn classify(kind: i32) -> Result<(MessageType, MessageClass), Refusal> {
     let known = raftpb::MessageType::try_from(kind).map_err(|_| Refusal::Type(kind))?;
     Ok(match known {
@@ -350,7 +351,7 @@ fn check_voters(state: Option<&raftpb::ConfState>) -> CheckResult {
     voters.dedup();
     if voters.is_empty() || voters[0] == 0 || voters.len() != state.voters.len() {
         return Err(Refusal::Snapshot(
-            "has missing voters, duplicates, or voters without id",
+            "has an empty voter list, duplicate voters, or a voter with id 0",
         ));
     }
     let is_plain = state.learners.is_empty()

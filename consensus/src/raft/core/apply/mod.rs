@@ -89,7 +89,8 @@ pub(super) struct ApplyState {
     seen: BlockNumber,
     /// Index and term of the last entry whose block is durable.
     durable: (u64, u64),
-    /// The newest block as of that entry, without metadata. The ledger may contain later blocks that were fetched.
+    /// The newest block as of the `durable` entry, without metadata. The ledger may contain later blocks that were
+    /// fetched.
     durable_block: Bytes,
 }
 
@@ -188,7 +189,7 @@ impl ApplyState {
         self.catch_up.is_active()
     }
 
-    /// True while a snapshot is not applied.
+    /// Returns true while a snapshot is waiting to be applied.
     pub(super) fn has_snapshot(&self) -> bool {
         self.catch_up.snapshot().is_some()
             || self
@@ -201,7 +202,7 @@ impl ApplyState {
         self.open.is_empty() && self.queue.is_empty()
     }
 
-    /// True while the ledger is being written to, also by fetching.
+    /// Returns true while blocks are being written to the ledger, including fetched blocks.
     pub(super) fn is_busy(&self) -> bool {
         !self.open.is_empty() || self.is_pulling()
     }

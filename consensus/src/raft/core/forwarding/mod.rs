@@ -1,9 +1,10 @@
 //! Forwards this node's envelopes to the leader in order, once per term, and retransmits them if they may have been
 //! lost.
 //!
-//! Envelopes forwarded to an earlier leader are forwarded again once the first entry of the new term is applied: blocks
-//! of the earlier leader precede it. Within a term they are numbered, so that the leader deduplicates them. Other
-//! implementations ignore the number; they get each envelope once in a term (ADR 016).
+//! Envelopes that were forwarded to an earlier leader are forwarded again once the first entry of the new term is
+//! applied, because all blocks of the earlier leader precede that entry. Within a term, envelopes are numbered so that
+//! the leader can deduplicate them. Other implementations ignore the number, so each envelope is sent to them only once
+//! per term (ADR 016).
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -26,8 +27,8 @@ const SENT_BYTES_MAX: usize = 32 << 20;
 pub(super) struct ForwardQueue {
     /// Unique for each run of the chain.
     incarnation: u64,
-    /// Number of the write that removes the previous run's saved envelopes from the log. `None` once they have a
-    /// leader.
+    /// Number of the write that removes the previous run's saved envelopes from the log. `None` once there is a leader
+    /// to forward those envelopes to.
     left: Option<u64>,
     term: u64,
     /// The next envelope to forward.
@@ -38,7 +39,8 @@ pub(super) struct ForwardQueue {
     sent_bytes: usize,
     /// Number of envelopes in `sent` that were seen in a block.
     seen: usize,
-    /// Ticks since the last progress or retransmission, and the limit for the next one.
+    /// Ticks since the last progress or retransmission, and the number of ticks after which the next retransmission is
+    /// due.
     waited: u64,
     resend_ticks: u64,
     /// Peers running other implementations, which do not deduplicate.
