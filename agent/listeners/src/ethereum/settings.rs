@@ -25,7 +25,7 @@ const NAMES: [&str; 10] = [
 /// Settings that are file paths.
 pub(crate) const FILES: [&str; 2] = ["ReleaseKeys", "PayerKey"];
 
-/// Limited, since every query goes to each provider.
+/// Maximum number of providers. The number is limited because every query is sent to each provider.
 const PROVIDERS_MAX: usize = 16;
 /// Block time of Ethereum.
 const INTERVAL: Duration = Duration::from_secs(12);

@@ -69,7 +69,7 @@ impl Keys {
     /// Returns `None` if another request with this key is in flight.
     pub(super) fn claim(&self, key: Hash) -> Option<Claim<'_>> {
         let is_free = self.in_flight.lock().insert(key);
-        // Created only if the key is free, since dropping it would release the key.
+        // Create the claim only if the key is free, because dropping a claim releases the key.
         is_free.then(|| Claim { keys: self, key })
     }
 

@@ -164,7 +164,7 @@ impl WebhookServer {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let signature = (header("ordain-time"), header("ordain-signature"));
         request::verify(&self.secret, signature, &body, now.as_secs())?;
-        // After the signature check, so only authenticated senders use up the rate.
+        // Check the rate limit after the signature, so that only authenticated senders count against it.
         if !self.rate.lock().take(Instant::now()) {
             let why =
                 "the request rate exceeds the Rate setting; next: send the request again later".to_owned();

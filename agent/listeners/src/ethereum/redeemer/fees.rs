@@ -23,7 +23,7 @@ pub(super) struct PendingTransactions {
     pub(super) tip: u64,
     #[prost(uint64, tag = "4")]
     pub(super) total: u64,
-    /// The nonce after all transactions ever sent. Those from `next` onwards pay lower fees.
+    /// The nonce that follows all transactions ever sent. Transactions from nonce `next` onwards pay lower fees.
     #[prost(uint64, tag = "5")]
     pub(super) end: u64,
 }
@@ -43,8 +43,8 @@ impl Fees {
         }
     }
 
-    /// Returns fees for transactions that follow those paying `sent`. Any older ones that they replace pay less than
-    /// that.
+    /// Returns fees for transactions that follow the transactions paying `sent`. Any older transactions that they
+    /// replace pay less than `sent`.
     pub(super) fn following(self, sent: Self) -> Self {
         Self {
             tip: self.tip.max(sent.tip),

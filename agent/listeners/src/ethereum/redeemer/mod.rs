@@ -91,7 +91,7 @@ pub(crate) struct Redeemer {
     backlog: Backlog,
     /// Number of the largest redemptions to skip, because none of them can be paid now.
     skipped: usize,
-    /// The key that signed all redemptions taken from the backlog so far.
+    /// The key that has signed all redemptions taken from the backlog so far.
     signed_by: Option<Address>,
     has_warned: bool,
 }
@@ -126,7 +126,7 @@ impl Redeemer {
         let (mut next_payment, mut embargo) = (Instant::now(), Embargo::default());
         loop {
             let now = seen.borrow_and_update().clone();
-            // Sign nothing if the replica differs from those of other agents.
+            // Sign nothing if this replica differs from the replicas of other agents.
             let is_sure = position.borrow_and_update().difference.is_none();
             let mut has_more = false;
             let may_sign = self.service.replica.read(|state| embargo.allows_signing(state));

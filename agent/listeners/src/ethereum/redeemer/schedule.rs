@@ -60,7 +60,7 @@ impl Schedule {
     }
 }
 
-/// How many voters have their turn earlier than the one at `index`.
+/// Returns the number of voters whose turn comes before that of the voter at `index`.
 fn before(number: u64, index: usize, voters: usize) -> usize {
     let first = usize::try_from(number % voters.max(1) as u64).unwrap_or_default();
     (index + voters - first) % voters.max(1)

@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 use http::{Http, TOO_MANY_REQUESTS, cause};
 use websocket::Websocket;
 
-/// Maximum response size, enough for the logs of some ten thousand deposits.
+/// Maximum response size, enough for the logs of about ten thousand deposits.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Timeout of a call, including a new connection.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -132,7 +132,7 @@ impl Provider {
         })
     }
 
-    /// Whether both have the same URL.
+    /// Returns whether the two providers have the same URL.
     pub(crate) fn is(&self, other: &Self) -> bool {
         self.url == other.url
     }

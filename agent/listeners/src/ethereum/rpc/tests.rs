@@ -64,7 +64,7 @@ async fn responses_are_parsed_and_errors_classified() {
     assert_eq!(ask(400, refusal).await, refused);
     let status = |status| format!("HTTP status {status}");
     assert_eq!(ask(429, refusal).await, Err(ProviderError::Busy(BACKOFF_MIN)));
-    // The same code as that of the refusal above.
+    // These errors use the same code as the rejection above.
     for message in [
         "request rate exceeded",
         "Rate limit exceeded",
@@ -156,7 +156,7 @@ async fn silent_websocket_is_reopened_after_abandoned_call() {
     assert_eq!(answer, Ok("0x1".to_owned()));
 }
 
-/// This must hold even if the caller is gone, or connections would accumulate.
+/// The connection must be closed even if the caller is gone; otherwise connections would accumulate.
 #[tokio::test]
 async fn websocket_that_hangs_on_reconnect_is_closed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
