@@ -38,7 +38,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Refused or failed: exit status 1.
+    /// Creates a failure with exit status 1, for a command that was refused or failed.
     pub fn new(message: impl Display) -> Self {
         Self {
             message: message.to_string(),
@@ -47,32 +47,32 @@ impl Failure {
         }
     }
 
-    /// The arguments contradict each other, or one is missing: exit status 2.
+    /// Creates a failure with exit status 2, for conflicting or missing arguments.
     pub fn usage(message: impl Display) -> Self {
         Self::new(message).with_status(USAGE)
     }
 
-    /// A signal interrupted the command: exit status 130.
+    /// Creates a failure with exit status 130, for a command that a signal interrupted.
     pub fn interrupted(message: impl Display) -> Self {
         Self::new(message).with_status(INTERRUPTED)
     }
 
-    /// Problems were found and printed: exit status 3.
+    /// Creates a failure with exit status 3, for a command that has found and printed problems.
     pub fn problems_found() -> Self {
         Self::silent().with_status(PROBLEMS)
     }
 
-    /// The error was already printed: exit status 1.
+    /// Creates a failure with exit status 1, for an error that was already printed.
     pub fn silent() -> Self {
         Self::new("")
     }
 
-    /// A file or folder cannot be read or written.
+    /// Creates a failure for a file or folder that cannot be read or written.
     pub fn file(path: &Path, error: &io::Error) -> Self {
         Self::new(format!("{}: {error}", path.display())).hint("check the path and its permissions")
     }
 
-    /// A file cannot be read.
+    /// Creates a failure for a file that cannot be read.
     pub fn unreadable(path: &Path, error: &io::Error) -> Self {
         let failure = Self::new(format!("cannot read {}: {error}", path.display()));
         match error.kind() {
@@ -123,7 +123,8 @@ impl Failure {
         self.message.is_empty()
     }
 
-    /// Prints message and hint to standard error: as text that begins with `prefix`, or with `--json` as one object on one line.
+    /// Prints the message and the hint to standard error. The output is text that begins with `prefix`, or a
+    /// single-line JSON object if `--json` is set.
     pub fn report(&self, prefix: &str) -> ExitCode {
         if crate::output::is_json() {
             if !self.is_silent() || self.hint.is_some() {
@@ -143,7 +144,7 @@ impl Failure {
     }
 }
 
-/// The message alone.
+/// Formats only the message, without the hint.
 impl Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)

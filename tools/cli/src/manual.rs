@@ -9,8 +9,8 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-/// Replacements in the pages of `clap_mangen`. Words are not broken and lines not justified, since many are commands to copy;
-/// the text after the options gets the usual heading.
+/// Replacements applied to the output of `clap_mangen`. They disable hyphenation and justification, because users copy
+/// commands from the pages, and they give the text after the options the conventional heading.
 const REPLACEMENTS: [(&str, &str); 2] = [
     ("\n.SH NAME\n", "\n.nh\n.ad l\n.SH NAME\n"),
     ("\n.SH EXTRA\n", "\n.SH NOTES\n"),
@@ -24,8 +24,8 @@ pub fn completions(mut program: Command, shell: Shell) -> String {
     String::from_utf8_lossy(&script).into_owned()
 }
 
-/// Writes a page for `program` and each of its commands, such as `ordain-config-fetch.1`, into `folder`, which is created if
-/// necessary. Hidden commands have none.
+/// Writes man pages for `program` and each of its visible commands, such as `ordain-config-fetch.1`, into `folder`.
+/// Creates the folder if necessary.
 pub fn write_pages(program: Command, folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let source = format!(
@@ -88,7 +88,7 @@ fn check_command(command: &Command, parent: &str) {
     }
 }
 
-/// `clap` itself checks this in debug builds only.
+/// Checks that flags are unique, which `clap` itself does only in debug builds.
 fn check_flags(mut command: Command, name: &str) {
     command.build();
     let mut flags = BTreeSet::new();

@@ -24,8 +24,8 @@ pub fn result(text: impl Display, value: &impl Serialize) -> Result<(), Failure>
     if is_json() { json(value) } else { line(text) }
 }
 
-/// Prints one line of a command that reports in several steps. With `--json` it goes to standard error, and the command ends with
-/// a [`summary`].
+/// Prints one line of a command that reports in several steps. With `--json`, the line goes to standard error, and the
+/// command ends with a [`summary`].
 pub fn step(text: impl Display) -> Result<(), Failure> {
     if is_json() {
         eprintln!("{text}");

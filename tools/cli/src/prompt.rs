@@ -17,8 +17,8 @@ pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
     }
 }
 
-/// Before the last copy of data is deleted: prints `notice`, which names the data, and asks as [`confirm`] does unless `yes` is given
-/// or standard input is not a terminal.
+/// Confirms the deletion of the last copy of some data. Prints `notice`, which describes the data, and then prompts
+/// like [`confirm`]. Skips the prompt if `yes` is set or standard input is not a terminal.
 pub fn confirm_loss(yes: bool, notice: &str, question: &str, refused: &str) -> Result<(), Failure> {
     eprintln!("{notice}");
     if yes || !io::stdin().is_terminal() {
@@ -27,7 +27,8 @@ pub fn confirm_loss(yes: bool, notice: &str, question: &str, refused: &str) -> R
     confirm(question, refused)
 }
 
-/// Fails before any work is done if the user will have to [`confirm`] and cannot. `action` completes "cannot ask whether to".
+/// Fails early if the command will need to call [`confirm`] but standard input is not a terminal. `action` completes
+/// the sentence "cannot ask whether to".
 pub fn require_terminal(yes: bool, action: &str, hint: &str) -> Result<(), Failure> {
     if yes || io::stdin().is_terminal() {
         return Ok(());

@@ -47,7 +47,7 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Without colour.
+    /// Creates a cell without colour.
     pub fn new(text: impl Into<String>) -> Self {
         Self::colored(text, Color::None)
     }
@@ -62,14 +62,14 @@ impl Cell {
     }
 }
 
-/// Plain rows below their heading.
+/// Formats rows below their heading, without colours.
 pub fn plain<const N: usize>(heading: [&str; N], rows: &[[String; N]]) -> String {
     let heading = heading.map(Cell::new).to_vec();
     let rows = rows.iter().map(|row| row.iter().map(Cell::new).collect());
     render(&std::iter::once(heading).chain(rows).collect::<Vec<_>>(), false)
 }
 
-/// Rows of any length.
+/// Formats rows as aligned columns. The rows may have different numbers of cells.
 pub fn render(rows: &[Vec<Cell>], colors: bool) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
     let width = |column| {

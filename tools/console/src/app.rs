@@ -86,7 +86,7 @@ impl App {
         self.config_in(named).await
     }
 
-    /// The active config before block `number`; none before block 0. Also returns the block before.
+    /// Returns the previous block and the config that was active before block `number`. Returns `None` for block 0.
     pub(crate) async fn config_before(
         &self,
         number: u64,

@@ -1,4 +1,5 @@
-//! The channels that the console has open: that of the connection file, and those that browsers switched to.
+//! The channels that the console has open: the channel in the connection file, and any channels that users have
+//! switched to.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -54,7 +55,7 @@ impl Channels {
         }
     }
 
-    /// The channel with this name, opened if necessary. Without a name, the default.
+    /// Returns the channel with this name, opening it if necessary. Returns the default channel if `name` is `None`.
     pub(crate) async fn get(&self, name: Option<&str>) -> Result<Arc<App>, Refusal> {
         let Some(name) = name.filter(|name| *name != self.connection.channel) else {
             return Ok(Arc::clone(&self.default));

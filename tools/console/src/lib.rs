@@ -58,8 +58,8 @@ use channels::Channels;
 use guard::Guard;
 use source::Source;
 
-/// Enough for the browser tabs of a few users. Each tab uses one connection for events and up to five for other
-/// requests.
+/// Maximum number of connections, enough for the browser tabs of a few users. Each tab uses one connection for events
+/// and up to five for other requests.
 const CONNECTIONS_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -91,7 +91,7 @@ pub enum Error {
     #[error(transparent)]
     Connection(#[from] ConnectionFileError),
     /// The address is not a loopback address, so without TLS the page and its cookie could be intercepted.
-    #[error("{listen} is reachable from other machines, which needs TLS")]
+    #[error("cannot listen on {listen} without TLS, because the address is reachable from other machines")]
     NeedsTls {
         /// The address to listen on.
         listen: Listen,

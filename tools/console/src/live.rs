@@ -1,6 +1,6 @@
 //! Follows the newest block for the page's events, and fills the index concurrently.
 //!
-//! Both restart with the node that has the most blocks when a stream breaks or is silent for some seconds.
+//! When a stream fails or is idle for several seconds, both tasks reconnect to the node that has the most blocks.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ impl Rate {
     }
 }
 
-/// Never returns.
+/// Follows the channel and fills the index. Never returns.
 pub(crate) async fn run(app: Arc<App>, cache: PathBuf) {
     tokio::join!(follow(&app), index(&app, &cache));
 }
@@ -175,7 +175,7 @@ fn enter(app: &App, block: &SealedBlock) {
     if known.is_some_and(|known| is_parent(&known) && known.hash != newest.previous_hash) {
         app.reset();
     }
-    // The first block is not new.
+    // The first block received was created earlier, so it does not count towards the rate.
     if app.live.borrow().height > 0 {
         app.rate.lock().add(Instant::now(), summary.envelopes);
     }

@@ -25,7 +25,8 @@ pub(crate) fn file(uri: &Uri, request: &HeaderMap) -> Response {
     (headers, page).into_response()
 }
 
-/// The URL of the console's root as seen from `uri`, with a trailing slash. It is relative unless a proxy names its prefix.
+/// Returns the URL of the console's root as seen from `uri`, with a trailing slash. The URL is relative unless a proxy
+/// specifies a path prefix.
 pub(crate) fn root(uri: &Uri, request: &HeaderMap) -> String {
     forwarded_prefix(request).map_or_else(
         || {
@@ -38,7 +39,8 @@ pub(crate) fn root(uri: &Uri, request: &HeaderMap) -> String {
     )
 }
 
-/// `X-Forwarded-Prefix` without a trailing slash, if it is a plain path: it ends up in HTML, a redirect and a cookie.
+/// Returns `X-Forwarded-Prefix` without a trailing slash. Accepts only a plain path, because the value is inserted into
+/// HTML, a redirect and a cookie.
 pub(crate) fn forwarded_prefix(request: &HeaderMap) -> Option<&str> {
     let prefix = request
         .get("x-forwarded-prefix")?

@@ -263,7 +263,7 @@ async fn envelope_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) ->
     Ok(download(&name, entry))
 }
 
-/// The data of an envelope as signed; the whole entry if it is not an envelope.
+/// Returns the signed data of an envelope, or the whole block entry if the entry is not an envelope.
 async fn payload_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) -> Result<Response, Refusal> {
     let (number, index) = numbers(path)?;
     let (_, entry) = envelope::entry(&app, number, index).await?;

@@ -153,7 +153,7 @@ impl Source {
             .unwrap_or(Err(ConfirmError::Timeout))
     }
 
-    /// Header and metadata of a block; its data only if it is a config block.
+    /// Returns the header and metadata of a block. The data is included only for config blocks.
     pub(crate) async fn head(&self, number: u64) -> Result<SealedBlock, SourceError> {
         if let Some(block) = self.cached(number) {
             return Ok(block);
@@ -211,7 +211,7 @@ impl Source {
         }
     }
 
-    /// Heights of all nodes, in their order.
+    /// Returns the heights of all nodes, in the configured order.
     pub(crate) async fn survey(&self) -> Vec<Result<Tip, String>> {
         let ask = |node| async move {
             let tip = timeout(SURVEY_TIMEOUT, self.nodes.tip(node)).await;
@@ -236,7 +236,7 @@ impl Source {
 }
 
 fn verifying_client(file: &ConnectionFile, service: DeliverService) -> Option<Client> {
-    // An unreadable genesis block is replaced by the one that the nodes agree on.
+    // If the genesis block file is unreadable, use the genesis block that the nodes agree on.
     let without_genesis = ConnectionFile {
         genesis: None,
         ..file.clone()

@@ -83,7 +83,7 @@ pub struct LogWatcher {
 impl LogWatcher {
     /// Whether the log contains the text yet.
     pub fn is_found(&mut self) -> bool {
-        // The file may be readable at the next call.
+        // Ignore read errors, because the file may become readable before the next call.
         let new = self.log.read_from(self.read).unwrap_or_default();
         self.read += new.len() as u64;
         self.rest.extend(new);

@@ -17,7 +17,7 @@ use crate::process::{POLL_INTERVAL, Process, READY, node_command};
 
 /// The name of the log file in the node's folder.
 pub const LOG_FILE: &str = "orderer.log";
-/// Longer than the node's own shutdown timeout, so a node that exceeds it has hung.
+/// Timeout for stopping a node. It exceeds the node's own shutdown timeout, so it expires only if the node hangs.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(13);
 /// Long enough to recover a large data directory after a crash.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
@@ -147,7 +147,7 @@ impl Node {
         }
     }
 
-    /// Sends SIGTERM and waits for the exit; kills it after [`STOP_TIMEOUT`].
+    /// Sends SIGTERM and waits for the node to exit. Kills the node after [`STOP_TIMEOUT`].
     pub async fn stop(self) -> Result<(), NodeError> {
         let status = match self.process.signal(Signal::TERM) {
             Err(error) => error.to_string(),
@@ -155,7 +155,7 @@ impl Node {
                 Ok(Ok(status)) if status.success() => return Ok(()),
                 Ok(ended) => describe(ended),
                 Err(_) => {
-                    // Fails only if it has just exited.
+                    // This call fails only if the process has just exited.
                     let _ = self.process.kill();
                     format!("it was killed after {} s", STOP_TIMEOUT.as_secs())
                 }

@@ -7,8 +7,8 @@ use std::ops::RangeInclusive;
 
 use parking_lot::Mutex;
 
-/// Below the range of ephemeral ports. Otherwise a connection to a stopped node could take that node's own port, and
-/// it could not start again.
+/// The port range, which is below the ephemeral ports. Otherwise an outgoing connection could occupy the port of a
+/// stopped node and prevent the node from restarting.
 const RANGE: RangeInclusive<u16> = 18_000..=30_000;
 /// Attempts to find a free port.
 const TRIES_MAX: usize = 1000;
@@ -47,7 +47,7 @@ impl Ports {
 
 /// A free port of 127.0.0.1 that this process has not returned before.
 ///
-/// Another process may take it before it is used; then the node fails to start and reports that.
+/// Another process may bind the port first, in which case the node fails to start and reports the conflict.
 pub fn free() -> io::Result<u16> {
     static TRIED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     for _ in 0..TRIES_MAX {

@@ -89,7 +89,7 @@ impl Process {
         child.wait()
     }
 
-    /// Waits until the log has `text`. False if the process exits first, or after `time_max`.
+    /// Waits until the log contains `text`. Returns false if the process exits first or `time_max` elapses.
     pub fn wait_for(&self, text: &str, time_max: Duration) -> bool {
         let mut watcher = self.log.watch(text);
         let deadline = Instant::now() + time_max;
@@ -106,7 +106,7 @@ impl Process {
         }
     }
 
-    /// Waits for the exit. None after `time_max`.
+    /// Waits for the process to exit. Returns `None` if `time_max` elapses first.
     pub fn wait_for_end(&self, time_max: Duration) -> io::Result<Option<ExitStatus>> {
         let deadline = Instant::now() + time_max;
         loop {

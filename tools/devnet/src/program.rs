@@ -30,7 +30,8 @@ pub fn command(name: &str) -> String {
     }
 }
 
-/// Whether `cargo run` started this in the workspace. It can build and run the other programs too.
+/// Returns whether this process was started by `cargo run` in the workspace, in which case Cargo can also build and run
+/// the other binaries.
 fn is_run_by_cargo(here: &Path) -> bool {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
     let workspace = package.as_deref().and_then(Path::parent);

@@ -16,9 +16,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::node::{LogTail, Node, NodeError, UnexpectedExit};
 
-/// Long enough to observe that the other nodes keep running.
+/// Delay before a restart, long enough for the user to see that the other nodes keep running.
 pub const RESTART_DELAY: Duration = Duration::from_secs(3);
-/// A shorter run counts as a failed start.
+/// Minimum run time. A node that exits sooner counts as a failed start.
 const RUN_MIN: Duration = Duration::from_secs(5);
 /// Consecutive failed starts after which a node is not restarted.
 const FAILED_STARTS_MAX: u32 = 3;
@@ -135,7 +135,7 @@ impl Supervisor {
         Box::pin(async move { all.await.map(drop) })
     }
 
-    /// For use while [`run`](Self::run) is polled.
+    /// Returns a control handle, which works only while [`run`](Self::run) is being polled.
     pub fn control(&self) -> Control {
         self.control.clone()
     }
@@ -206,7 +206,7 @@ impl Supervisor {
         down.count() * 2 < self.nodes.len()
     }
 
-    /// Ignores callers that have stopped waiting.
+    /// Handles a control request. The result is discarded if the caller has stopped waiting.
     fn serve(&mut self, request: Request) {
         match request {
             Request::Kill { node, done } => {

@@ -128,23 +128,23 @@ pub enum Reason {
     /// Messages are nested too deeply.
     #[error("messages are nested deeper than {DEPTH_MAX}")]
     TooDeep,
-    /// The header names a type whose data has no known message.
-    #[error("data of header type {0} has no known message")]
+    /// The header specifies a type for which no message type is known.
+    #[error("no message type is known for data of header type {0}")]
     PayloadType(i32),
     /// The header, which determines the type of the data, is missing.
-    #[error("data without a header has no known message")]
+    #[error("cannot determine the message type of data without a header")]
     NoHeader,
     /// Only endorser transactions have a known extension.
     #[error("extensions are supported only for endorser transactions (type 3), got type {0}")]
     Extension(i32),
     /// A policy has an unknown type.
-    #[error("a policy of type {0} has no known content")]
+    #[error("unsupported policy type {0}")]
     PolicyType(i32),
     /// An MSP has an unknown type.
-    #[error("an MSP of type {0} has no known config")]
+    #[error("unsupported MSP type {0}")]
     MspType(i32),
     /// A principal has an unknown classification.
-    #[error("a principal of class {0} has no known content")]
+    #[error("unsupported principal classification {0}")]
     PrincipalClass(String),
     /// A read-write set of an unknown model.
     #[error("data model {0} is not known")]

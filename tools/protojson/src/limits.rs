@@ -13,9 +13,10 @@ pub(super) const VALUES_MAX: usize = 1_000_000;
 /// The error text for too many values, which must be a static string.
 pub(super) const VALUES_EXPECTED: &str = "at most 1000000 values in the whole text";
 
-/// Beyond [`LIST_ELEMENTS_FLOOR`], a message needs this many bytes for each field. A signed envelope is larger.
+/// Minimum number of bytes per field in a message with more than [`LIST_ELEMENTS_FLOOR`] fields. Any signed envelope is
+/// larger than this minimum.
 const FIELD_BYTES_MIN: usize = 256;
-/// The JSON of a message may be this large, or [`OUTPUT_RATIO_MAX`] times the message.
+/// The JSON output is limited to this size or to [`OUTPUT_RATIO_MAX`] times the message size, whichever is larger.
 const OUTPUT_BYTES_FLOOR: usize = 128 << 20;
 const OUTPUT_RATIO_MAX: usize = 8;
 
@@ -28,7 +29,7 @@ pub(super) fn check_fields(kind: &MessageDescriptor, bytes: &[u8]) -> Result<(),
     LimitError::check(count_fields(kind, bytes, LAYER_DEPTH_MAX), limit, "fields")
 }
 
-/// An upper bound. Bytes that cannot be inspected count as one field for every two.
+/// Returns an upper bound on the number of fields. Data that cannot be inspected counts as one field per two bytes.
 fn count_fields(kind: &MessageDescriptor, bytes: &[u8], depth: usize) -> usize {
     let (mut count, mut unread) = (0, bytes.len());
     for field in fields(bytes).flatten() {

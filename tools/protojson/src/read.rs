@@ -204,7 +204,8 @@ fn list(json: Json, read: impl Fn(Json) -> Result<Value, JsonError>) -> Result<V
     read.collect::<Result<_, _>>().map(Value::List)
 }
 
-/// Null unsets a field, but not one whose list or map of messages is decoded in place.
+/// Returns whether `null` is invalid for this field. `null` normally unsets a field, but is rejected for lists and maps
+/// of messages that are decoded in place.
 fn null_is_refused(field: &FieldDescriptor, field_view: FieldView) -> bool {
     let messages = match field.kind() {
         Kind::Message(entry) if field.is_map() => entry.map_entry_value_field().kind().as_message().is_some(),

@@ -26,7 +26,7 @@ const ROUND_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration:
 /// Addresses, identity and options of a channel.
 #[derive(Debug)]
 pub(crate) struct Channel {
-    /// In the order of the connection file, at least one.
+    /// The orderers, in the order of the connection file. Never empty.
     pub(crate) targets: Vec<Target>,
     /// The same orderers, for broadcast streams to all of them.
     pub(crate) group: BroadcastGroup,

@@ -130,7 +130,7 @@ pub enum ConnectionFileError {
         /// The reason.
         source: protos::id::ChannelIdError,
     },
-    /// There is no orderer, or none with an admin address.
+    /// No orderer is specified, or no orderer has an admin address.
     #[error("no {0} is given")]
     NoAddress(&'static str),
     /// A certificate without its key, or a key without its certificate.

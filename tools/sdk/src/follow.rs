@@ -22,7 +22,7 @@ pub enum Start {
     Oldest,
     /// The first transaction of the next new block.
     Next,
-    /// The first transaction of this block, or after it.
+    /// The first transaction in this block or, if the block has no transactions, in a later block.
     Block(u64),
     /// The transaction after the last [saved](Transactions::save_cursor) one.
     Cursor(Cursor),

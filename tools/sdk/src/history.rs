@@ -20,8 +20,8 @@ use protos::{BlockNumber, SealedBlock};
 
 use crate::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
 
-/// An [`Ancestry`] keeps this many consecutive hashes, and then one hash per window of this size: 1 MB for 100 million
-/// blocks.
+/// An [`Ancestry`] keeps this many consecutive hashes, followed by one hash per window of this size. The hashes for 100
+/// million blocks take about 1 MB.
 const WINDOW_BLOCKS: u64 = 4096;
 
 /// An error verifying a node's blocks.
@@ -84,8 +84,9 @@ impl Milestones {
 
 /// Prepares `chain` to check `block`, which may follow a gap.
 ///
-/// Signatures do not name the channel, and the same consenters may sign for several. So under BFT a block without a link must name
-/// the channel in its envelopes, which members check before they sign.
+/// Block signatures do not identify the channel, and the same consenters may sign for several channels. Under BFT, a
+/// block without a verified hash link must therefore specify the channel in its envelopes, which members check before
+/// they sign.
 pub fn jump(chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), HistoryError> {
     let number = block.number();
     if chain.is_bft() && number > chain.next() {
@@ -98,7 +99,7 @@ pub fn jump(chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), Histor
     Ok(())
 }
 
-/// The channel that the first envelope of `block` names.
+/// Returns the channel ID in the first envelope of `block`.
 fn channel_of(block: &SealedBlock) -> Option<String> {
     let first = block.decode().ok()?.data?.data.into_iter().next()?;
     Some(Opened::open(first).ok()?.channel_header.channel_id)

@@ -36,8 +36,8 @@ impl Orderer {
         &self.channel.targets[self.node].address
     }
 
-    /// The height that this orderer reports, unverified. Fails while it does not order the channel. The connection is reused
-    /// until a call fails.
+    /// Returns the unverified height that this orderer reports. Fails while the orderer is not ordering the channel.
+    /// The connection is reused until a call fails.
     pub async fn height(&mut self) -> Result<u64, Error> {
         let connection = match self.connection.take() {
             Some(connection) => connection,

@@ -1,6 +1,6 @@
 //! Transactions of `ordain-agent`, decoded with the agent's own `.proto` files (`docs/spec/services.md` §1.1).
 //!
-//! A message is a request. Only the agents' state has its outcome, and the signatures of accounts are not verified here.
+//! A message is only a request; its outcome is recorded in the agents' state. Account signatures are not verified here.
 
 use std::sync::LazyLock;
 
@@ -242,7 +242,7 @@ impl Walk {
     }
 }
 
-/// An empty field is absent, not a message of default values.
+/// Decodes an embedded message. An empty field is treated as absent, not as a message with default values.
 fn decode(content: Option<MessageDescriptor>, bytes: &Bytes) -> Option<DynamicMessage> {
     DynamicMessage::decode(content.filter(|_| !bytes.is_empty())?, bytes.clone()).ok()
 }

@@ -19,7 +19,7 @@ use crate::refusal::Refusal;
 
 /// Page size for envelopes.
 pub(crate) const ITEMS_MAX: usize = 200;
-/// Exceeds the number of orderers in any channel.
+/// Maximum number of signatures shown, which exceeds the number of orderers in any channel.
 const SIGNATURES_MAX: usize = 200;
 const ERROR_CHARS_MAX: usize = 1000;
 

@@ -177,7 +177,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
             format!("the newest block is {newest}"),
         ),
         (.., Err(error)) => Refusal::invalid(
-            format!("this is neither a block number nor an id: {error}"),
+            format!("the search text is neither a block number nor an id: {error}"),
             "enter a block number, or the start of a block hash or transaction id; for payloads use the Search page",
         ),
         (.., Ok(_)) if live.index.to < live.height => Refusal::not_found(

@@ -76,7 +76,7 @@ pub(crate) async fn config_changes(app: &App, before: Option<u64>) -> Result<Con
     }
 }
 
-/// Compares the configs before and after a config block. Either is none if it cannot be read.
+/// Compares the configs before and after a config block. `before` or `after` is `None` if that config cannot be read.
 pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Option<&Bundle>) -> ConfigChange {
     let block = sealed.decode().unwrap_or_default();
     let entry = block.data.as_ref().and_then(|data| data.data.first());
@@ -122,7 +122,8 @@ fn signer_text(signer: &Signer) -> String {
     format!("{subject} of {msp_id}")
 }
 
-/// Each change in a line. Groups of which only the version changes are left out, since their members are listed.
+/// Formats each change as one line. Omits groups whose only change is their version, because their changed members are
+/// listed separately.
 pub(crate) fn lines(changes: &[Change]) -> Vec<String> {
     let is_shown = |change: &&Change| {
         change.key.kind != Kind::Group || change.what() != ChangeKind::Changed || !change.details.is_empty()

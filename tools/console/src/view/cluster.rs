@@ -40,7 +40,7 @@ pub(crate) struct NodeView {
     pub(crate) answers: bool,
     pub(crate) height: Option<u64>,
     pub(crate) role: Option<String>,
-    /// Blocks that another node has and this one does not.
+    /// Number of blocks by which this node lags behind the most advanced node.
     pub(crate) lag: Option<u64>,
     /// Problem, or missing information.
     pub(crate) text: Option<String>,
@@ -162,7 +162,7 @@ async fn examine(app: &App) -> Result<Vec<Finding>, Refusal> {
     Ok(findings)
 }
 
-/// The channel on a node.
+/// Returns the status of the channel on a node.
 fn of_channel<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStatus> {
     node.channels
         .iter()

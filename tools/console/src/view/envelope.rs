@@ -160,13 +160,13 @@ pub(crate) async fn entry(app: &App, number: u64, index: usize) -> Result<(Block
         Refusal::new(
             StatusCode::NOT_FOUND,
             error,
-            format!("it has {count} envelopes, numbered from 0"),
+            format!("the block has {count} envelopes, numbered from 0"),
         )
     })?;
     Ok((block, entry))
 }
 
-/// Uses the config before the block, like the orderer.
+/// Verifies the envelope's signature against the config that was active before the block, as the orderer does.
 fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
     let creator = opened.signature_header().ok()?.creator;
     if creator.is_empty() {

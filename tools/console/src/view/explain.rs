@@ -42,7 +42,7 @@ fn evaluate(config: &Bundle, update: &UpdateEnvelope) -> Result<Explanation, Ref
                 "the update does not apply to config {}: {error}",
                 config.sequence()
             ),
-            "unless it was already applied, create it again from the current config",
+            "if the update has not been applied yet, create it again from the current config",
         )
     })?;
     let explanation = &explained.explanation;

@@ -102,7 +102,8 @@ impl Excerpt {
         Self::new(bytes, readable(bytes, TEXT_BYTES_MAX))
     }
 
-    /// Any UTF-8 is text, since composite keys separate their parts with U+0000.
+    /// Creates an excerpt of a key. Any valid UTF-8 is shown as text, because composite keys separate their parts with
+    /// U+0000.
     fn key(bytes: &[u8]) -> Self {
         Self::new(bytes, utf8_start(bytes, TEXT_BYTES_MAX))
     }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::visible;
 
-/// Policies of large channels name hundreds of organisations.
+/// Maximum length of a policy description. Policies of large channels list hundreds of organisations.
 const PHRASE_CHARS_MAX: usize = 1000;
 
 /// A policy, with a description of its rule.
@@ -148,7 +148,7 @@ impl Need {
         }
     }
 
-    /// `needed` of `parts`. Alternatives are flattened and merged by organisation.
+    /// Builds a requirement for `needed` out of `parts`. Alternatives are flattened and merged by organisation.
     fn group(needed: usize, mut parts: Vec<Self>) -> Self {
         if needed > parts.len() {
             return Self::Rule("more signers than the channel has".to_owned());
@@ -232,7 +232,7 @@ fn organisations(parts: &[Need]) -> Option<(String, Vec<&str>)> {
     Some((either(shared), msp_ids.collect::<Option<_>>()?))
 }
 
-/// `a, b or c`
+/// Joins words in the form `a, b or c`.
 fn either(words: &[&str]) -> String {
     match words.split_last() {
         Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),

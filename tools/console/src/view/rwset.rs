@@ -176,7 +176,7 @@ fn children(parts: impl Iterator<Item = Part>, field: u32) -> impl Iterator<Item
     parts.flat_map(move |(scope, part)| all(&part, field).map(move |child| (scope.clone(), child)))
 }
 
-/// Keys and entries share field 1 as their key.
+/// Reads the key of an entry. All entry types store their key in field 1.
 fn scoped_key(scope: Scope, entry: &Bytes) -> ScopedKey {
     let key = bytes(entry, 1);
     let key = if scope.collection.is_some() {
@@ -229,7 +229,7 @@ fn range_query((scope, query): Part) -> RangeQuery {
     }
 }
 
-/// A metadata write with each of its entries, or once with none.
+/// Pairs a metadata write with each of its entries. A write without entries is returned once, paired with `None`.
 fn metadata_entries(write: Part) -> impl Iterator<Item = (Part, Option<Bytes>)> {
     let mut entries = all(&write.1, 2);
     let first = entries.next();

@@ -1,7 +1,7 @@
 //! Searches the payloads of a block range.
 //!
-//! A request does a bounded amount of work and returns the position to continue from. So the caller has progress, and cancels
-//! by not continuing.
+//! Each request does a bounded amount of work and returns the position to continue from. The caller can therefore show
+//! progress, and can cancel by not sending the next request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use crate::refusal::Refusal;
 use crate::source::SourceError;
 
 const HITS_MAX: usize = 100;
-/// A request starts no further block after this time.
+/// Time after which a request stops reading further blocks.
 const TIME_SLICE: Duration = Duration::from_millis(500);
 const TEXT_BYTES_MAX: usize = 1024;
 /// Bytes shown before and after a match.

@@ -10,7 +10,7 @@ use super::payload::{PREVIEW_CHARS_MAX, preview};
 use super::rwset::ReadWriteSet;
 use super::{Excerpt, Omissions, Signer, name_from_bytes, visible};
 
-/// The first action of a transaction. Peers accept no further ones.
+/// The first action of a transaction. Peers do not accept transactions with more than one action.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct FabricTransaction {
@@ -39,7 +39,7 @@ struct Event {
     payload: Excerpt,
 }
 
-/// Name of a validation code as peers have it in a block's metadata.
+/// Returns the name of a validation code that peers store in a block's metadata.
 pub(crate) fn code_name(code: u8) -> String {
     let name = match code {
         0 => "VALID",

@@ -33,8 +33,8 @@ const SETUP_HEAD: &str = "# The channel's service settings, created by `ordain n
 
 /// The parts of the script that are the same for every network.
 const START_HEAD: &str = r#"#!/bin/sh
-# Starts the programs of this network that are not running, each with NAME.log and NAME.pid in this folder. Programs named as in
-# `./start shop` are restarted. `kill $(cat *.pid)` stops them all.
+# Starts the programs of this network that are not running, each with NAME.log and NAME.pid in this folder. To restart a program,
+# pass its name, for example `./start shop`. To stop all programs, run `kill $(cat *.pid)`.
 set -eu
 cd "$(dirname "$0")"
 

@@ -51,7 +51,8 @@ impl Network<'_> {
         nodes.chain(shared).collect()
     }
 
-    /// The connection file of a client, with the orderers' administrator for the admin listeners.
+    /// Returns the connection file of a client. The file uses the orderer organisation's administrator to access the
+    /// admin listeners.
     pub(super) fn connection(&self, client: Option<&Organisation>) -> Result<ConnectionFile, NetworkError> {
         let (orderers, client) = (self.orderers(), client.ok_or(NetworkError::NoUser)?);
         let clients = listed(client).paths(&self.folder.join(CRYPTO));

@@ -41,17 +41,18 @@ pub use files::{connection_file, genesis_file, is_local};
 use node_files::NodeMaker;
 pub use node_files::add_node;
 
-/// Shorter than the default, since there is no network latency: a lost leader is noticed after one to two seconds.
+/// Raft tick interval. It is shorter than the default because there is no network latency, so a leader failure is
+/// detected within one to two seconds.
 const TICK_INTERVAL: &str = "100ms";
 
 /// Describes a network to create.
 #[derive(Clone, Debug)]
 pub struct NetworkSpec {
     pub channel: ChannelId,
-    /// The organisation that runs the nodes. They are added to its identities.
+    /// The organisation that runs the nodes. The nodes are added to this organisation's identities.
     pub orderers: Organisation,
-    /// The organisations that use the channel. The connection file is for a user of the first one, which needs at
-    /// least one.
+    /// The client organisations of the channel. The first organisation must have at least one user, for whom the
+    /// connection file is written.
     pub clients: Vec<Organisation>,
     /// Must not be empty.
     pub nodes: Vec<NodeSpec>,
@@ -132,7 +133,7 @@ pub fn connection_of(
     Network { folder, spec }.connection(client)
 }
 
-/// Best effort: the original error is the one to report.
+/// Removes a file or folder. Errors are ignored so that the original error is reported.
 fn remove(path: &Path) {
     let _ = if path.is_dir() {
         fs::remove_dir_all(path)

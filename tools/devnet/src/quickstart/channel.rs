@@ -23,7 +23,8 @@ use super::table;
 
 /// HTTP status of a channel that the node does not have.
 const NOT_FOUND: u16 = 404;
-/// The first election takes a few heartbeats, one after a restart up to two seconds.
+/// Timeout for electing a leader. The first election takes a few heartbeats, and an election after a restart takes up
+/// to two seconds.
 const LEADER_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long the nodes may take to reach the same height.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -51,7 +52,7 @@ impl Channel {
         })
     }
 
-    /// Joins the nodes that have not joined yet. Returns whether there were any.
+    /// Joins each node to the channel unless it has already joined. Returns whether any node had to join.
     pub(super) async fn join(&self) -> Result<bool, QuickstartError> {
         let joined = try_join_all(self.admins.iter().map(|admin| self.join_one(admin))).await?;
         Ok(joined.contains(&true))
@@ -132,8 +133,8 @@ pub(super) async fn leader(poller: &StatusPoller) -> Result<Leader, QuickstartEr
     leader.ok_or(QuickstartError::NoLeader(LEADER_TIMEOUT))
 }
 
-/// Waits until all nodes have the same height, not below the largest one now: the polled status may be older than the last
-/// acknowledgement.
+/// Waits until all nodes have the same height, and that height is at least the current maximum. The lower bound is
+/// needed because the polled status may be older than the last acknowledgement.
 pub(super) async fn common_height(channel: &Channel, poller: &StatusPoller) -> Result<u64, QuickstartError> {
     let highest = channel.height().await?;
     let is_common = |status: &ClusterStatus| status.common_height().filter(|height| *height >= highest);

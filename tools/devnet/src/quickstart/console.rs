@@ -32,7 +32,7 @@ impl ConsoleProcess {
             BufReader::new(output).read_line(&mut printed)?;
         }
         let link = printed.split_whitespace().next_back();
-        link.ok_or_else(|| io::Error::other("it exited immediately"))?
+        link.ok_or_else(|| io::Error::other("the console process exited immediately"))?
             .clone_into(&mut process.link);
         Ok(process)
     }

@@ -22,7 +22,7 @@ const INTERRUPTED: u8 = 130;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum QuickstartError {
-    #[error("cannot start: {0}")]
+    #[error("cannot set up the async runtime or signal handlers: {0}")]
     Runtime(io::Error),
     #[error(transparent)]
     Layout(#[from] LayoutError),

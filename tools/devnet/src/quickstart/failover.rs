@@ -12,9 +12,9 @@ use super::terminal::Terminal;
 use crate::node::NodeError;
 use crate::supervisor::{Control, Stopped};
 
-/// How often the progress of the load is checked: it may be over within a second.
+/// Interval for checking the progress of the load test, which may finish within a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// An election takes one to two seconds, on a busy machine much longer.
+/// Timeout for an election, which normally takes one to two seconds but can take much longer on a busy machine.
 const ELECTION_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, thiserror::Error)]

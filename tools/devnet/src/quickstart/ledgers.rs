@@ -45,8 +45,8 @@ struct Ledger<'a> {
     count: LedgerCounter<'a>,
 }
 
-/// Verifies every block up to `tip` on all nodes, and compares headers and data. Returns the count of the load's envelopes,
-/// which is the same on all.
+/// Verifies every block up to `tip` on all nodes, and compares headers and data. Returns the count of the load test's
+/// envelopes, which is the same on all nodes.
 pub(super) async fn compare(
     nodes: Vec<(String, Target)>,
     signer: &EnvelopeSigner,
@@ -127,7 +127,8 @@ impl<'a> Ledger<'a> {
             .inspect(|_| self.count.take(&block))
     }
 
-    /// Starts with the genesis block that all nodes joined with, so that another block 0 fails at the first link.
+    /// Verifies a block. Verification starts from the genesis block that all nodes joined with, so a ledger with a
+    /// different block 0 fails at the first hash link.
     fn verify(&mut self, block: &SealedBlock, genesis: &SealedBlock) -> Result<Block, VerifyError> {
         match &mut self.verifier {
             Some(verifier) => verifier.check(block)?,

@@ -24,7 +24,7 @@ const STREAMS_MIN: usize = 2;
 const IN_FLIGHT_MAX: usize = 1200;
 /// How long to wait for another block while acknowledged envelopes are missing.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Every envelope in flight is in a block after this, since incomplete blocks are cut by then.
+/// Time after which every in-flight envelope is in a block, because incomplete blocks have been cut by then.
 const SETTLE_TIME: Duration = BATCH_TIMEOUT.saturating_mul(3);
 
 pub(super) struct LoadResult {

@@ -125,7 +125,7 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Checks what `clap` cannot.
+    /// Checks the argument combinations that `clap` cannot validate.
     fn check(&self) -> Result<(), QuickstartError> {
         match (self.kill_leader, self.node_count(), self.count()) {
             (true, NodeCount::Exactly(1), _) => Err(QuickstartError::Usage(NO_OTHER_NODE)),
@@ -174,7 +174,7 @@ impl Arguments {
     }
 }
 
-/// Runs the network until it is interrupted, or until the load is over with `--exit`.
+/// Runs the network until interrupted. With `--exit`, stops as soon as the load test finishes.
 pub fn run(arguments: &Arguments, read_ports: ReadPorts) -> ExitCode {
     match run::start(arguments, read_ports) {
         Ok(()) => ExitCode::SUCCESS,

@@ -117,7 +117,8 @@ impl Run<'_> {
         }
     }
 
-    /// Starts the console if requested. It runs until the result is dropped. The nodes continue if it fails to start.
+    /// Starts the console if requested. The console runs until the returned value is dropped. The nodes keep running if
+    /// the console fails to start.
     async fn open_console(&self) -> Option<ConsoleProcess> {
         if !self.arguments.console {
             return None;

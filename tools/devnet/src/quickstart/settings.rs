@@ -16,8 +16,8 @@ pub const HEAD: &str = "\
 
 ";
 
-/// Reads the ports from the settings in a file, or from `text` instead of its content. Provided by the node, which
-/// has the parser.
+/// Reads the ports from a settings file. If `text` is set, parses `text` instead of the file's content. The `orderer`
+/// binary provides this function because it owns the settings parser.
 pub type ReadPorts = fn(file: &Path, text: Option<&str>) -> Result<Ports, Box<dyn Error + Send + Sync>>;
 
 #[derive(Debug, thiserror::Error)]

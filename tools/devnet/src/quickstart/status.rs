@@ -35,7 +35,7 @@ pub(super) enum State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Term {
     pub number: u64,
-    /// `term`, with BFT `view`.
+    /// The label: `term` for Raft, or `view` for BFT.
     pub name: &'static str,
 }
 

@@ -90,7 +90,7 @@ pub enum BroadcastError {
     /// The server rejected an envelope, and has not read the subsequent ones.
     #[error("envelope {index} was refused: {} {info}", status_name(*status))]
     Refused {
-        /// Index of the envelope on this stream, from 0. All before it were acknowledged.
+        /// Zero-based index of the envelope on this stream. All earlier envelopes were acknowledged.
         index: u64,
         /// `common.Status`.
         status: i32,
@@ -174,7 +174,7 @@ pub struct BroadcastSender {
     sent: Arc<AtomicU64>,
 }
 
-/// The receiving half. Unless it is read, the sender blocks.
+/// The receiving half of a stream. The sender blocks unless the responses are read.
 #[derive(Debug)]
 pub struct BroadcastAnswers {
     stream: Answers,
@@ -315,8 +315,8 @@ impl BroadcastAnswers {
         self.answered
     }
 
-    /// The next acknowledgement, as the index of its envelope on this stream, from 0. None once the sender was dropped and
-    /// everything is acknowledged. The stream ends with the first error.
+    /// Waits for the next acknowledgement and returns the zero-based index of its envelope on this stream. Returns
+    /// `None` once the sender has been dropped and all envelopes are acknowledged. The first error ends the stream.
     pub async fn next(&mut self) -> Result<Option<u64>, BroadcastError> {
         let outcome = self.receive().await;
         if !matches!(outcome, Ok(Some(_))) {

@@ -223,7 +223,7 @@ impl Target {
         let server_certificate = first.inner().server_certificate();
         let answer = first.inner_mut().first_answer();
         let channel = self.channel(first).await;
-        // Check this first, because its error is more specific than the HTTP/2 error.
+        // Check the server's first byte before the HTTP/2 result, because this check gives a more specific error.
         self.check(answer).await?;
         Ok(Connection {
             channel: channel?,
@@ -254,7 +254,7 @@ impl Target {
         }
     }
 
-    /// Uses `first` for HTTP/2, and reconnects when it breaks.
+    /// Creates an HTTP/2 channel over the connection `first`. The channel reconnects if that connection breaks.
     async fn channel(&self, first: TokioIo<Transport>) -> Result<Channel, ConnectError> {
         let first = Arc::new(Mutex::new(Some(first)));
         let target = self.clone();

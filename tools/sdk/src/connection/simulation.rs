@@ -57,7 +57,7 @@ thread_local! {
     static HOST: RefCell<Option<Arc<dyn Host>>> = const { RefCell::new(None) };
 }
 
-/// Makes the current thread run on `host`; with None, on the real machine.
+/// Runs the current thread on the simulated `host`, or on the real machine if `host` is `None`.
 pub fn set_host(host: Option<Arc<dyn Host>>) {
     HOST.set(host);
 }

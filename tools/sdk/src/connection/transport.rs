@@ -73,7 +73,7 @@ impl From<super::simulation::Peer> for Transport {
 }
 
 impl Transport {
-    /// The server's certificate in DER; none without TLS.
+    /// Returns the server's DER certificate, or `None` without TLS.
     pub(super) fn server_certificate(&self) -> Option<Bytes> {
         self.server_certificate.clone()
     }

@@ -21,7 +21,7 @@ type Pair = (Vec<u8>, Vec<u8>);
 impl ConnectionProfile {
     /// The TLS CAs of all nodes.
     pub(crate) fn tls_cas(&self) -> Result<Vec<u8>, ConnectionFileError> {
-        // Profiles often name files of other organisations that are not on this machine.
+        // Profiles often refer to other organisations' files, which do not exist on this machine.
         let (mut found, mut failure) = (Vec::new(), None);
         for node in self.nodes() {
             match self.pem(node.get("/tlsCACerts")) {
@@ -57,7 +57,7 @@ impl ConnectionProfile {
         if !node.uses_tls() {
             return Ok(None);
         }
-        // A missing CA file of this node is reported here, and not as a failed handshake.
+        // Report a missing CA file for this node now, rather than later as a failed handshake.
         self.pem(node.get("/tlsCACerts"))?;
         let Some(name) = node.server_name() else {
             return Ok(Some(shared));
@@ -130,7 +130,7 @@ impl ConnectionProfile {
             .cloned()
     }
 
-    /// The content of an entry with `pem` or `path`; none if it has neither.
+    /// Returns the content of an entry that has a `pem` or `path` key, or `None` if the entry has neither key.
     fn pem(&self, entry: &Value) -> Result<Option<Vec<u8>>, ConnectionFileError> {
         let embedded = entry["pem"]
             .as_str()

@@ -1,7 +1,8 @@
 //! Reads the connection profiles of Fabric's SDKs as connection files (`docs/start.md`).
 //!
-//! A profile may embed certificates and keys, whereas a [`ConnectionFile`] holds paths. So the converted file names the profile
-//! itself as `identity.msp` and `tls.ca`, and the material is read from there when it is needed. No key is copied to disk.
+//! A profile may embed certificates and keys, whereas a [`ConnectionFile`] holds paths. The converted file therefore
+//! uses the profile's own path as `identity.msp` and `tls.ca`, and certificates and keys are read from the profile on
+//! demand. No key is copied to disk.
 
 mod material;
 #[cfg(test)]
@@ -65,12 +66,12 @@ impl ProfileError {
 }
 
 impl ConnectionProfile {
-    /// The profile that `file` was converted from; none for a native connection file.
+    /// Returns the profile that `file` was converted from, or `None` for a native connection file.
     pub fn behind(file: &ConnectionFile) -> Option<Self> {
         Self::read(&file.identity.msp)
     }
 
-    /// None if `path` is not a readable profile.
+    /// Reads a profile. Returns `None` if `path` is not a readable profile.
     pub(crate) fn read(path: &Path) -> Option<Self> {
         // Reading a pipe would consume it.
         let text = path
@@ -79,7 +80,7 @@ impl ConnectionProfile {
         Self::parse(path, &text).ok()?
     }
 
-    /// None if `text`, the content of `path`, is not a profile.
+    /// Parses `text`, the content of the file at `path`. Returns `None` if the text is not a profile.
     pub(crate) fn parse(path: &Path, text: &[u8]) -> Result<Option<Self>, ConnectionFileError> {
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let root = serde_json::from_slice(text);
@@ -170,7 +171,8 @@ impl ConnectionProfile {
         names.iter().map(address).collect()
     }
 
-    /// The entry that `client.organization` names by key or MSP ID, or else the only entry. Null if there is none.
+    /// Returns the organisation that `client.organization` selects by key or MSP ID. If that setting is absent, returns
+    /// the profile's only organisation. Returns null if there is no match.
     fn organisation(&self) -> &Value {
         let all = &self.root["organizations"];
         let name = match text(&self.root["client"]["organization"]) {
@@ -279,7 +281,7 @@ fn expand(text: &str, variable: impl Fn(&str) -> Option<String>) -> String {
     })
 }
 
-/// Returns null if the text is not YAML, or an error if the file also has a YAML extension.
+/// Parses YAML. If the text is invalid, returns an error for a file with a YAML extension, and null for any other file.
 #[cfg(feature = "admin")]
 fn from_yaml(path: &Path, text: &[u8]) -> Result<Value, ProfileError> {
     fn convert(node: &yaml::Node) -> Value {

@@ -106,7 +106,7 @@ impl ChannelConfig {
 }
 
 impl Channel {
-    /// Fetches an orderer's newest config, unless that is `known`.
+    /// Fetches an orderer's latest config. Skips the fetch if `known` is already the latest config.
     pub(super) async fn config_at(
         self: &Arc<Self>,
         node: usize,
@@ -140,7 +140,7 @@ impl Channel {
         let genesis = self.verifier_after(genesis)?;
         let (mut chain, reader) = (genesis.clone(), self.reader(&connection));
         let passed = advance(&mut chain, newest.number(), &reader, self.options.silence).await?;
-        // The header that named `number` was not verified.
+        // `number` came from an unverified header, so use the number of the last verified config block instead.
         let number = passed.last_config.as_ref().and_then(ChainVerifier::tip);
         let number = number.map_or(BlockNumber::GENESIS, |(number, _)| number);
         Ok(ChannelConfig::verified(number, genesis, &chain, passed))

@@ -72,7 +72,7 @@ impl Channel {
         }
     }
 
-    /// The newest config. Once it is of type BFT, it is never replaced by an older one.
+    /// Returns the latest config. A cached BFT config is never replaced by an older config.
     async fn config(self: &Arc<Self>) -> Result<ChannelConfig, NodeError> {
         let known = self.cached().clone();
         if let Some(known) = known.as_ref().filter(|known| Instant::now() < known.expires) {
@@ -167,7 +167,7 @@ impl Channel {
             ..Seek::one(Position::Oldest)
         };
         let block = self.block(&connection, seek).await?;
-        // Equal header hashes do not prove the data and metadata that accompany the header.
+        // A matching header hash does not authenticate the block's data and metadata, so verify the block.
         self.verifier_after(&block)?;
         Ok(Genesis(block))
     }
@@ -175,7 +175,7 @@ impl Channel {
     /// Returns the greatest height that at least one correct orderer has reached, among the first responses. Returns
     /// `None` if too few orderers respond.
     pub(crate) async fn honest_height(self: &Arc<Self>, consenters: usize, trust: &Trust) -> Option<u64> {
-        // Too few listed orderers cannot outvote the faulty ones, so each must prove its height.
+        // If too few orderers are listed to outvote the faulty ones, each orderer must prove its height.
         let trust = (self.faulty_max() < bft::faulty_max(consenters)).then_some(trust);
         let mut asked = JoinSet::new();
         for node in 0..self.targets.len() {
@@ -247,7 +247,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the agreed value for orderers with these responses; `None` never responds.
+    /// Returns the value that orderers with these responses agree on. `None` represents an orderer that never responds.
     async fn agreed(faulty: usize, answers: [Option<&'static str>; 4]) -> Option<&'static str> {
         let ask = |node: usize| async move {
             match answers[node] {

@@ -106,7 +106,8 @@ impl Channel {
                     break;
                 }
             }
-            // A faulty orderer can delay its response indefinitely, and the failed orderers would never be retried.
+            // Stop waiting eventually; otherwise a faulty orderer could delay its response indefinitely and prevent the
+            // failed orderers from being retried.
             let may_all_be_faulty = turns.is_empty() && asked.len() <= self.faulty_max();
             if may_all_be_faulty && start.elapsed() >= self.options.silence {
                 break;

@@ -251,7 +251,7 @@ impl DeliverStream {
         }
     }
 
-    /// Sends the request; after the first block it starts with the next number.
+    /// Sends the seek request. If blocks have already been received, the request starts at the next block number.
     async fn request(&self) -> Result<OpenStream, Status> {
         let seek = Seek {
             start: self.next.map_or(self.seek.start, Position::Number),

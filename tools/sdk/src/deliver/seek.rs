@@ -38,7 +38,7 @@ pub struct Seek {
     pub start: Position,
     /// The last block, or `None` to deliver new blocks indefinitely.
     pub stop: Option<Position>,
-    /// If a block does not exist yet: end with `NOT_FOUND` (true), or wait for it (false).
+    /// Whether to end with `NOT_FOUND` instead of waiting when a block does not exist yet.
     pub fail_if_missing: bool,
     /// Continue with existing blocks while the channel's consensus reports an error.
     pub best_effort: bool,

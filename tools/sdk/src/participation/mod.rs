@@ -43,7 +43,7 @@ pub struct ChannelEntry {
 /// All channels of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelList {
-    /// Servers may send null or nothing for an empty list.
+    /// The channels. Servers may send null or omit the field for an empty list.
     #[serde(default, deserialize_with = "null_is_empty")]
     pub channels: Vec<ChannelEntry>,
 }
@@ -93,7 +93,7 @@ pub struct Consensus {
     pub id: u64,
     /// The leader; 0 if none is known.
     pub leader: u64,
-    /// The term of the reporting member; with BFT its view.
+    /// The Raft term or BFT view of the reporting member.
     pub term: u64,
     /// All members, in the order of the config.
     #[serde(default)]

@@ -36,7 +36,7 @@ pub struct Pkcs11Config {
     pub label: String,
     /// `None` for a token that requires no login, or has its own keypad.
     pub pin: Option<Pin>,
-    /// The `CKA_ID` of a key that `key_ids` does not name.
+    /// The `CKA_ID` to use for a key that is not listed in `key_ids`.
     pub alt_id: Option<String>,
     /// The `CKA_ID` of keys, by the SHA-256 of their public point in lower-case hexadecimal.
     pub key_ids: BTreeMap<String, String>,

@@ -20,7 +20,7 @@ pub(super) struct Library {
     pub(super) calls: Pkcs11,
     /// False if other code in this process initialised the library, because a restart would close its sessions.
     may_restart: bool,
-    /// Counts the restarts. Each call is made under the read lock, since none may run during a restart.
+    /// The number of restarts. Each library call holds the read lock, because no call may run during a restart.
     generation: RwLock<u64>,
     /// Rejected logins. Tokens lock after a few wrong PINs, so each PIN is tried only once and logins are serialized.
     refused: Mutex<Vec<RefusedLogin>>,

@@ -78,7 +78,7 @@ pub(super) fn addresses(nodes: &[NodeFiles]) -> Vec<OrdererAddresses> {
     let one = |node: &NodeFiles| OrdererAddresses {
         address: address(node.ports.general),
         admin: Some(address(node.ports.admin)),
-        // Settings of earlier versions lack this section; then the node uses any port.
+        // Settings files from earlier versions lack this section, in which case the node uses an arbitrary port.
         operations: Some(node.ports.operations).filter(|port| *port != 0).map(address),
     };
     nodes.iter().map(one).collect()

@@ -122,7 +122,7 @@ impl Layout {
     ) -> Result<Self, LayoutError> {
         fs::create_dir_all(folder).map_err(io_error(folder))?;
         if !network::connection_file(folder).exists() && !folder.join(LOCK).exists() {
-            // Before `lock`, which creates a file.
+            // Check before calling `lock`, because `lock` creates a file in the folder.
             refuse_foreign(folder)?;
         }
         let lock = lock(folder)?;
