@@ -20,7 +20,7 @@ use crate::ConnectionFile;
 use crate::connection_file::IdentityFiles;
 use crate::crypto::{Manifest, OrgKind};
 
-/// The administrator of the file's own organisation, if that is not the file's identity.
+/// Returns the administrator of the file's own organisation, unless that administrator is already the file's identity.
 pub fn of_own_organisation(file: &ConnectionFile) -> Option<IdentityFiles> {
     let users = file.identity.msp.parent()?.parent()?;
     let domain = users.parent()?.file_name()?.to_str()?;

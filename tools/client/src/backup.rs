@@ -25,7 +25,8 @@ const FILE_MODE: u32 = 0o600;
 const READ_BYTES: usize = 256 << 10;
 /// Longest record in bytes.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
-/// A torn tail larger than a run can leave unsynced indicates corruption, not an incomplete write.
+/// Maximum amount of data that a run can leave unsynced. A larger torn tail indicates corruption, not an incomplete
+/// write.
 const UNFINISHED_BYTES_MAX: u64 = 128 << 20;
 
 /// Error opening or reading a copy.
@@ -368,8 +369,8 @@ impl From<io::Error> for HeadFault {
     }
 }
 
-/// Reads the record at `offset`, the position of `input`, and moves to the next one. None at the end of the file, or
-/// if the record is incomplete.
+/// Reads the record at `offset`, the position of `input`, and advances to the next record. Returns `None` at the end of
+/// the file, or if the record is incomplete.
 fn read_head(input: &mut BufReader<&File>, offset: u64, file_len: u64) -> Result<Option<Head>, HeadFault> {
     let left = file_len - offset;
     let mut start = [0; NUMBER_BYTES_MAX + HEADER_BYTES_MAX];

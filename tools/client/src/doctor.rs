@@ -1,4 +1,5 @@
-//! The findings of [`diagnostics`] without their codes. [`Finding`] can be built from its fields, so it cannot gain one.
+//! The findings of [`diagnostics`] without their codes. [`Finding`] can be built from its fields, so adding a code
+//! field would be a breaking change.
 
 use serde::Serialize;
 
@@ -154,7 +155,7 @@ pub mod nodes {
         without_codes(nodes::of_channel(place, channel))
     }
 
-    /// A problem if the reason blocks, else a warning.
+    /// Converts a reason to a finding: a problem if the reason is blocking, and a warning otherwise.
     pub fn of_reason(place: &str, reason: &Reason) -> Finding {
         nodes::of_reason(place, reason).into()
     }

@@ -96,7 +96,7 @@ pub struct Disk {
 /// A certificate of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    /// The setting that names it.
+    /// The setting that specifies the certificate.
     #[serde(rename = "use")]
     pub purpose: String,
     /// Path of the certificate file.

@@ -152,7 +152,8 @@ impl PruneClient {
         self.send(method, url).await
     }
 
-    /// Makes the node accept its archive as it is now, and give up the pruned blocks that it lacks. A dry run only reports them.
+    /// Makes the node accept its archive as it is now, and abandon the pruned blocks that are missing from the archive.
+    /// A dry run only reports these blocks.
     pub async fn accept_archive(
         &self,
         channel: &ChannelId,

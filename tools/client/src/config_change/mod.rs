@@ -36,9 +36,9 @@ pub struct Change {
     /// Key of the element.
     #[serde(flatten, serialize_with = "as_path_and_kind")]
     pub key: Key,
-    /// The old version; none if it is new.
+    /// The old version, or `None` if the element is new.
     pub old_version: Option<u64>,
-    /// The new version; none if it was removed.
+    /// The new version, or `None` if the element was removed.
     pub new_version: Option<u64>,
     /// Changed parts of its content.
     pub details: Vec<Detail>,
@@ -49,9 +49,9 @@ pub struct Change {
 pub struct Detail {
     /// Label of the part.
     pub name: String,
-    /// The old text; none if it is new.
+    /// The old text, or `None` if the part is new.
     pub old: Option<String>,
-    /// The new text; none if it was removed.
+    /// The new text, or `None` if the part was removed.
     pub new: Option<String>,
 }
 

@@ -150,7 +150,8 @@ impl Tree<'_> {
     }
 }
 
-/// A group's version changes with its members, which are shown themselves.
+/// Whether a group changed only its version. A group's version changes whenever its members change, and the members are
+/// shown separately.
 fn is_version_alone(change: &Change) -> bool {
     change.key.kind == Kind::Group && change.what() == ChangeKind::Changed && change.details.is_empty()
 }

@@ -10,7 +10,7 @@ use protos::wire::orderer::{BatchSize, BatchTimeout};
 use super::EditError;
 use super::group::Group;
 
-/// New values; `None` leaves one unchanged.
+/// New batch settings. A field set to `None` is left unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BatchChange {
     /// Maximum number of envelopes in a block.

@@ -57,7 +57,7 @@ pub fn remove(config: Config, address: &Address) -> Result<Config, EditError> {
     change(config, |members| members.remove(address))
 }
 
-/// Changes a consenter's address, its certificates, or both. Its id stays.
+/// Changes a consenter's address, its certificates, or both. The consenter keeps its id.
 pub fn replace(
     config: Config,
     old: &Address,
@@ -87,8 +87,8 @@ pub fn replace(
     })
 }
 
-/// Converts a raft channel to BFT, with the same consenters; `enrolments` has one for each, by its address. Nodes accept this
-/// in maintenance mode only (`docs/spec/rules.md` §8.4).
+/// Converts a raft channel to BFT, with the same consenters; `enrolments` must contain an entry for each consenter's
+/// address. Nodes accept this in maintenance mode only (`docs/spec/rules.md` §8.4).
 pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> Result<Config, EditError> {
     let mut orderer = Group::orderer(&mut config)?;
     let path = orderer.path_of(keys::CONSENSUS_TYPE);

@@ -1,4 +1,4 @@
-//! The consenters of a raft channel. Removals and replacements are for BFT channels too, see
+//! The consenters of a raft channel. The functions that remove and replace consenters also work on BFT channels; see
 //! [`bft_consenter`].
 //!
 //! One consenter can be added, removed or replaced at a time; a replacement keeps the raft id (`docs/spec/rules.md`
@@ -41,7 +41,7 @@ impl TlsCertificates {
     }
 }
 
-/// New TLS certificates of a consenter; `None` leaves one unchanged.
+/// New TLS certificates of a consenter. A field set to `None` is left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsChange {
     /// Certificate for outgoing connections.
@@ -140,7 +140,7 @@ impl Members {
         self.check(self.list.len() - 1)
     }
 
-    /// The certificates of the consenter at `index` must be valid and used by no other one.
+    /// Checks that the certificates of the consenter at `index` are valid and are not used by any other consenter.
     fn check(&self, index: usize) -> Result<(), EditError> {
         let member = &self.list[index];
         for pem in [&member.client_tls_cert, &member.server_tls_cert] {

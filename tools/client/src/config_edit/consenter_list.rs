@@ -1,4 +1,4 @@
-//! A list of consenters that is being edited. Raft and BFT have different messages for them.
+//! A list of consenters that is being edited. Raft and BFT use different protobuf messages for consenters.
 
 use bytes::Bytes;
 use configtx::identity::Certificate;

@@ -30,7 +30,7 @@ impl<'a> Group<'a> {
         Self::root(config)?.child(keys::APPLICATION)
     }
 
-    /// The group with these names from the root down.
+    /// Returns the group at the path `names`, starting from the root.
     pub(super) fn find(config: &'a mut Config, names: &[&str]) -> Result<Self, EditError> {
         names
             .iter()

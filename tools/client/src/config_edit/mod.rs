@@ -83,7 +83,7 @@ pub enum EditError {
         /// A valid example.
         example: &'static str,
     },
-    /// Neither applications nor orderers have an organisation of this name.
+    /// There is no application or orderer organisation with this name.
     #[error("unknown organisation {name}; the organisations are {}", list(known))]
     NoOrganisation {
         /// The requested name.
@@ -102,7 +102,7 @@ pub enum EditError {
     HasConsenters {
         /// The organisation.
         path: String,
-        /// `host:port` of each.
+        /// The `host:port` address of each consenter.
         consenters: Vec<String>,
     },
     /// The MSP id of an organisation cannot change.

@@ -1,7 +1,7 @@
 //! An organisation's CAs and revocation lists.
 //!
-//! An organisation that runs orderers and uses the channel has its MSP in two groups, which must be equal
-//! (`docs/spec/rules.md` §8.1). So a change applies to every group with this MSP id.
+//! An organisation that is both an orderer and an application organisation has its MSP in two groups, which must be
+//! equal (`docs/spec/rules.md` §8.1). So a change applies to every group with this MSP id.
 
 use bytes::Bytes;
 use configtx::identity::{Certificate, IDEMIX_MSP};
@@ -117,7 +117,7 @@ fn change_in(
     Ok(())
 }
 
-/// MSP id of the organisation `name`, application organisations first.
+/// Returns the MSP id of the organisation `name`, searching application organisations first.
 fn id_of(config: &mut Config, name: &str) -> Result<String, EditError> {
     for part in PARTS.into_iter().rev() {
         if let Ok(org) = Group::find(config, &[part, name]) {

@@ -10,12 +10,13 @@ use super::group::Group;
 use super::msp::msp_id;
 use crate::connection::Address;
 
-/// The role of an organisation on a channel. It may have both, in two groups with the same name.
+/// An organisation's role in a channel. An organisation can have both roles, in which case it has two groups with the
+/// same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The organisation runs orderers.
+    /// An orderer organisation.
     Orderer,
-    /// The organisation uses the channel.
+    /// An application organisation.
     Application,
 }
 

@@ -1,7 +1,8 @@
 //! Compares consenter entries with the keys of running nodes.
 //!
-//! A node's admin listener reports all its certificates. Without it, a TLS handshake gives the server certificate, and on a Raft
-//! channel the signature of a block gives the enrolment certificate, since each node signs its own copy.
+//! A node's admin listener reports all its certificates. If the admin listener is unavailable, a TLS handshake provides
+//! the server certificate, and on a Raft channel the signature of a block provides the enrolment certificate, since
+//! each node signs its own copy.
 
 use std::time::{Duration, SystemTime};
 
@@ -45,12 +46,12 @@ pub struct RunningNodes(pub(super) Vec<RunningNode>);
 pub struct RunningNode {
     /// Never empty.
     pub(super) addresses: Vec<String>,
-    /// The addresses that were given with its admin listener, but did not respond when dialled.
+    /// The addresses that were listed together with the node's admin listener, but did not respond when dialled.
     pub(super) unreachable: Vec<String>,
-    /// Its TLS server certificates in PEM: the one in use, and a new one in its files.
+    /// The node's TLS server certificates in PEM: the certificate in use, and any new certificate in the node's files.
     pub(super) servers: Vec<Bytes>,
     pub(super) enrolment: Option<Enrolment>,
-    /// The report of its admin listener.
+    /// The key status reported by the node's admin listener.
     pub(super) keys: Option<KeyStatus>,
     pub(super) serves_blocks: bool,
 }
@@ -80,17 +81,17 @@ fn describe(certificate: &str, owner: Option<&str>) -> String {
 }
 
 impl RunningNode {
-    /// Its enrolment certificate, if known.
+    /// Returns the node's enrolment certificate, if known.
     pub fn enrolment(&self) -> Option<&Enrolment> {
         self.enrolment.as_ref()
     }
 
-    /// The report of its admin listener, if that responded.
+    /// Returns the key status reported by the node's admin listener, if the listener responded.
     pub fn keys(&self) -> Option<&KeyStatus> {
         self.keys.as_ref()
     }
 
-    /// Whether it delivered the block that [`RunningNodes::read_signers`] requested.
+    /// Whether the node delivered the block that [`RunningNodes::read_signers`] requested.
     pub fn serves_blocks(&self) -> bool {
         self.serves_blocks
     }
@@ -120,7 +121,8 @@ impl RunningNode {
         own.is_some_and(|own| has_same_key(&own.certificate, pem))
     }
 
-    /// While a node's files have a new key, it does not report the one in use.
+    /// Whether the node is known not to have this enrolment key. During a key rotation the node does not report the key
+    /// in use, so the result is false.
     fn lacks_enrolment_key(&self, pem: &[u8]) -> bool {
         let is_rotating = self.keys.as_ref().is_some_and(|keys| keys.has_new_enrolment_key);
         self.enrolment.is_some() && !is_rotating && !self.has_enrolment_key(pem)
@@ -220,8 +222,8 @@ impl RunningNodes {
         Ok(warnings)
     }
 
-    /// Finds new addresses at which running nodes do not respond. They are refused if the quorum needs them, since no later
-    /// update could correct them.
+    /// Finds new addresses at which running nodes do not respond. The update is rejected if the quorum depends on these
+    /// nodes, because no later update could correct the addresses.
     fn check_addresses(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
         let (before, after) = (entries(old), entries(new));
         let is_reached = |entry: &&Consenter| {
@@ -293,7 +295,7 @@ impl RunningNodes {
         Ok(warnings)
     }
 
-    /// The nodes of the entries; for a solo channel, those at its endpoints.
+    /// Returns the running nodes of the consenter entries or, for a solo channel, the nodes at the channel's endpoints.
     fn consenters_of(&self, config: &Bundle) -> Vec<&RunningNode> {
         let entries = entries(config);
         if !entries.is_empty() {

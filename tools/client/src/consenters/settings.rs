@@ -96,7 +96,7 @@ fn without_effect(old: &Bundle, new: &Bundle) -> Vec<String> {
             bytes,
         ),
         (
-            // It must be lowered together with the absolute limit.
+            // `PreferredMaxBytes` must be lowered together with the absolute limit, so that case is not reported.
             old_size.preferred_max_bytes != new_size.preferred_max_bytes
                 && old_size.absolute_max_bytes == new_size.absolute_max_bytes,
             "PreferredMaxBytes",

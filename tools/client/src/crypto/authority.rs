@@ -25,7 +25,7 @@ pub(super) struct KeyAndCertificate {
 }
 
 pub(super) struct Authority {
-    /// The common part of the subjects it certifies.
+    /// The subject attributes shared by all certificates that this CA issues.
     subject: SubjectSpec,
     /// The CA's own subject, in DER.
     name: Vec<u8>,
@@ -149,7 +149,8 @@ impl Authority {
         self.issue(common_name, None, TLS_KEY, &purpose)
     }
 
-    /// Compares issuer name and key identifier, not the signature.
+    /// Whether this CA issued `certificate`. Compares the issuer name and key identifier, but does not verify the
+    /// signature.
     pub(super) fn has_issued(&self, certificate: &X509Certificate<'_>) -> bool {
         let named =
             certificate

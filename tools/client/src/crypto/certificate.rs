@@ -89,7 +89,7 @@ impl Validity {
         }
     }
 
-    /// Ends at `end` at the latest.
+    /// Shortens the validity period so that it ends no later than `end`.
     pub(super) fn until(self, end: SystemTime) -> Self {
         Self {
             not_after: self.not_after.min(end),
@@ -208,7 +208,7 @@ fn alternative_names(names: &[String]) -> Result<Vec<u8>, CryptoError> {
         match name.parse().map(|ip: IpAddr| ip.to_canonical()) {
             Ok(IpAddr::V4(ip)) => ips.push(der::element(0x87, &ip.octets())),
             Ok(IpAddr::V6(ip)) => ips.push(der::element(0x87, &ip.octets())),
-            // Clients accept an absolute name in an address, but not in a certificate.
+            // Clients accept a trailing dot in an address, but not in a certificate.
             Err(_) if name.is_ascii() => dns.push(der::element(0x82, name.trim_end_matches('.').as_bytes())),
             Err(_) => return Err(CryptoError::HostName { name: name.clone() }),
         }
@@ -244,7 +244,7 @@ pub(super) fn issue(
 pub(super) struct Subject<'a> {
     pub(super) name: &'a [u8],
     pub(super) public_key_info: &'a [u8],
-    /// With tag and length.
+    /// The encoded extensions, including tag and length.
     pub(super) extensions: &'a [u8],
 }
 

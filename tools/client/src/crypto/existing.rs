@@ -25,9 +25,9 @@ pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// The conventions of an existing organisation.
 pub(super) struct ExistingOrg {
-    /// Organizational units of its roles; none if certificates state no roles.
+    /// The organizational units that identify roles, or `None` if the organisation does not use node OUs.
     roles: Option<FabricNodeOUs>,
-    /// Files that the MSP folders of all members have, relative to them.
+    /// Files shared by the MSP folders of all members, with paths relative to the MSP folder.
     pub(super) msp_files: Vec<(PathBuf, String)>,
 }
 
@@ -68,7 +68,7 @@ impl ExistingOrg {
         org
     }
 
-    /// The organizational unit that states a role: `admin`, `client`, `orderer` or `peer`.
+    /// Returns the organizational unit that identifies `role`: `admin`, `client`, `orderer` or `peer`.
     pub(super) fn unit(&self, role: &str) -> Option<String> {
         let roles = self.roles.as_ref()?;
         let unit = match role {
@@ -101,7 +101,7 @@ fn local_names(paths: &OrgPaths) -> Vec<&'static str> {
     LOCAL_NAMES.into_iter().filter(is_common).collect()
 }
 
-/// `path` itself, or the files in that folder; none if nothing is there.
+/// Returns `path` itself if it is a file, the files in it if it is a folder, or an empty list if it does not exist.
 fn files(path: &Path) -> Result<Vec<PathBuf>, CryptoError> {
     if path.is_file() {
         return Ok(vec![path.to_owned()]);

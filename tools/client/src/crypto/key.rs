@@ -19,7 +19,7 @@ const LOW_S_TRIES_MAX: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum KeyType {
-    /// Four times faster to verify in batches. Channels need the capability `V3_0` for it.
+    /// Ed25519, which is four times faster to verify in batches. Requires the channel capability `V3_0`.
     #[default]
     Ed25519,
     /// ECDSA on P-256, supported by all versions of Fabric.

@@ -18,7 +18,7 @@ pub struct Manifest {
 /// One organisation.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct ManifestOrg {
-    /// Whether it runs orderers.
+    /// Whether this is an orderer organisation or a peer organisation.
     pub kind: OrgKind,
     /// MSP id, and name in a channel's config.
     pub msp_id: String,

@@ -45,7 +45,7 @@ pub enum CryptoError {
     #[error("the clock is too far from the present to date a certificate")]
     Clock,
     /// A host name has characters that are invalid in certificates.
-    #[error("host name {name:?} is not plain ASCII; give its punycode form")]
+    #[error("host name {name:?} is not plain ASCII; specify its punycode form")]
     HostName {
         /// The name.
         name: String,
@@ -115,9 +115,9 @@ impl CryptoError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OrgKind {
-    /// An organisation that runs orderers.
+    /// An orderer organisation.
     Orderer,
-    /// An organisation that runs applications, and possibly peers.
+    /// An application organisation, which may also run peers.
     Peer,
 }
 

@@ -91,7 +91,7 @@ impl<'a> OrgGenerator<'a> {
         }
     }
 
-    /// The organizational unit that states a role; none if certificates state none.
+    /// Returns the organizational unit that identifies `role`, or `None` if the organisation does not use node OUs.
     fn unit(&self, role: &str) -> Option<String> {
         match &self.rules {
             Some(rules) => rules.unit(role),

@@ -91,7 +91,8 @@ pub async fn findings(
     findings
 }
 
-/// The address of each BFT consenter whose enrolment certificate is invalid or not its node's, with the cause.
+/// Returns the address of each BFT consenter whose enrolment certificate is invalid or does not belong to its node,
+/// together with the cause.
 fn wrong_identities(config: &Bundle, nodes: &RunningNodes) -> Vec<(String, String)> {
     if !config.orderer().is_bft() {
         return Vec::new();
@@ -106,9 +107,10 @@ fn wrong_identities(config: &Bundle, nodes: &RunningNodes) -> Vec<(String, Strin
 /// How orderers recognise a consenter.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum IdentifiedBy {
-    /// Raft: by the key of the TLS certificate that the config has for it.
+    /// Raft identifies a consenter by the key of its TLS certificate in the config.
     TlsKey,
-    /// BFT: by its enrolment certificate. Any TLS certificate from a CA that the channel trusts is accepted.
+    /// BFT identifies a consenter by its enrolment certificate. Any TLS certificate from a CA that the channel trusts
+    /// is accepted.
     Enrolment,
 }
 

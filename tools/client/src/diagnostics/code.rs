@@ -37,13 +37,13 @@ codes! {
     /// The check passed.
     Ok,
     /// The settings file is missing or invalid, or a setting has an invalid value.
-    InvalidSetting => "correct it, then orderer config check; docs/operating/configuration.md explains the keys",
+    InvalidSetting => "correct the setting, then run orderer config check; docs/operating/configuration.md explains the keys",
     /// A setting has no effect, is unknown or is unsafe.
-    SuspiciousSetting => "correct it unless it is intended; docs/operating/configuration.md explains the keys",
+    SuspiciousSetting => "correct the setting unless it is intended; docs/operating/configuration.md explains the keys",
     /// A file cannot be read.
     FileUnreadable => "check that the file exists and that this user can read it: ls -l FILE",
     /// A certificate or key file has invalid content.
-    InvalidCertificateFile => "replace it with a certificate or key in PEM format; docs/operating/configuration.md explains the keys",
+    InvalidCertificateFile => "replace the file with a certificate or key in PEM format; docs/operating/configuration.md explains the keys",
     /// A TLS key does not belong to its certificate.
     KeyMismatch => "install a matching certificate and key; compare: openssl x509 -in CERT -noout -pubkey, openssl pkey -in \
          KEY -pubout",
@@ -70,9 +70,9 @@ codes! {
     /// The host of a listener cannot be resolved.
     AddressUnresolved => "correct the address, or the name service",
     /// The node cannot listen on an address.
-    CannotListen => "give an address of this machine (ip addr), and a port that this user may bind (above 1023)",
+    CannotListen => "specify an address of this machine (ip addr), and a port that this user may bind (above 1023)",
     /// A process already listens on a port of the node.
-    PortInUse => "stop that process, or give the node another port",
+    PortInUse => "stop that process, or configure the node to use another port",
     /// The command lacks threads or file descriptors.
     ResourceLimit => "check the limits of this user: ulimit -a",
     /// A node does not respond.
@@ -80,10 +80,9 @@ codes! {
          whether it can start. If it is running: are these the addresses of its operations and admin listeners, \
          and may this client call them (--ca, --client-cert, --client-key)?",
     /// The channels of a node cannot be listed.
-    AdminUnreachable => "give its admin listener: --admin, or admin (and admin_tls) in the connection file",
+    AdminUnreachable => "specify the node's admin listener: --admin, or admin (and admin_tls) in the connection file",
     /// The operations listener of a node does not respond.
-    OperationsUnreachable => "give the operations listener of the node: the admin listener has no data on disks, certificates \
-        and clocks",
+    OperationsUnreachable => "specify the operations listener of the node: the admin listener has no data on disks, certificates and clocks",
     /// Clocks differ.
     ClockSkew => "check the time service on both: timedatectl, chronyc tracking",
     /// Nodes run different versions.
@@ -91,15 +90,15 @@ codes! {
     /// No node has the channel.
     ChannelMissing,
     /// Several nodes order the same solo channel.
-    SoloOnSeveralNodes => "keep it on one node. On the others save its blocks (orderer ledger export) and remove it (ordain channel remove). \
-        For several nodes, run ordain config migrate-to-raft afterwards",
+    SoloOnSeveralNodes => "keep the channel on one node. On the others save its blocks (orderer ledger export) and remove it \
+         (ordain channel remove). For several nodes, run ordain config migrate-to-raft afterwards",
     /// No node serves the channel from block 0.
     HistoryIncomplete,
     /// The config of a channel cannot be fetched or read.
-    ConfigUnavailable => "give the admin listener of a node that orders the channel (--admin, or admin and admin_tls in the \
+    ConfigUnavailable => "specify the admin listener of a node that orders the channel (--admin, or admin and admin_tls in the \
          connection file), or an identity that may read the channel",
     /// The consenters in a channel config cannot be decoded.
-    InvalidConfig => "correct it with a config update: ordain config",
+    InvalidConfig => "correct the config with a config update: ordain config",
     /// A policy names an MSP that the channel does not have.
     UnknownOrganisation,
     /// The envelope size limit is too small for a config update.
@@ -119,8 +118,8 @@ codes! {
     ConsenterUnreachable => "is the orderer running there (its log shows why it stopped)? Is it listening on that port, and is the \
          port open in the firewall?",
     /// A consenter's address does not serve TLS.
-    ConsenterWithoutTls => "this must be its TLS listener for other orderers: General.ListenPort with General.TLS.Enabled, or \
-        General.Cluster.ListenPort",
+    ConsenterWithoutTls => "the address must be the node's TLS listener for other orderers: General.ListenPort with \
+         General.TLS.Enabled, or General.Cluster.ListenPort",
     /// A consenter's TLS key differs from the key in the config.
     ConsenterKeyMismatch,
     /// A BFT consenter's identity is invalid or differs from the config.
@@ -165,5 +164,5 @@ codes! {
     UnknownVoter => "ordain-agent resolutions voters lists the voters",
     /// Without the leaving voters, escrow contracts cannot pay out.
     EscrowAtRisk => "remove them from the voters first, and keep them in the channel with their agents running until \
-         ordain-agent escrow show ASSET names no list",
+         ordain-agent escrow show ASSET no longer shows any list",
 }

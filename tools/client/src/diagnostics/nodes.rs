@@ -98,7 +98,7 @@ pub fn explain(reason: &Reason) -> (&str, &str) {
     own.unwrap_or_else(|| (&reason.message, next_step(&reason.code)))
 }
 
-/// A problem if the reason blocks, else a warning.
+/// Converts a reason to a finding: a problem if the reason is blocking, and a warning otherwise.
 pub fn of_reason(place: &str, reason: &Reason) -> Finding {
     let (what, next) = explain(reason);
     let severity = if reason.blocking {
@@ -141,8 +141,9 @@ fn next_step(code: &str) -> &'static str {
              rebuild the nodes that have the other one: docs/operating/recover.md"
         }
         "channel_missing" => {
-            "if it was never joined: ordain channel join, with -c and --admin of this node. If its data are lost: the same with \
-             BFT; with Raft, docs/operating/recover.md#a-lost-disk"
+            "if the node never joined the channel, run ordain channel join, with -c and --admin of this \
+             node. If the node's data was lost, do the same for a BFT channel; for a Raft channel, see \
+             docs/operating/recover.md#a-lost-disk"
         }
         "not_taking_part" => {
             "remove the node from the channel's consenters and add it again: ordain config remove-consenter HOST:PORT, then \

@@ -42,7 +42,8 @@ pub enum ConsensusSpec {
     Other {
         /// Value of `ConsensusType.type`.
         kind: String,
-        /// Consenters with the ids 1, 2 and so on; none if the type has them in its metadata, or has none.
+        /// The consenters, which get the ids 1, 2 and so on. Empty if the consensus type stores its consenters in its
+        /// metadata or does not use consenters.
         consenters: Vec<BftConsenterSpec>,
         /// Opaque metadata of the consensus type.
         metadata: Bytes,
@@ -67,7 +68,8 @@ pub struct BftConsenterSpec {
     pub consenter: ConsenterSpec,
     /// MSP id of its organisation.
     pub msp_id: String,
-    /// PEM file of its enrolment certificate, with which it signs blocks. Not Ed25519 with BFT.
+    /// PEM file of the enrolment certificate with which the consenter signs blocks. BFT does not accept Ed25519
+    /// certificates.
     pub identity: PathBuf,
 }
 

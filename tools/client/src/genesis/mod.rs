@@ -51,9 +51,9 @@ pub struct ReadProfile {
 pub struct GenesisSpec {
     /// Name of the channel.
     pub channel: ChannelId,
-    /// Organisations that run orderers; at least one.
+    /// The orderer organisations. At least one is required.
     pub orderer_orgs: Vec<GenesisOrg>,
-    /// Organisations that use the channel. An organisation may be in both lists.
+    /// The application organisations. An organisation may be in both lists.
     pub application_orgs: Vec<GenesisOrg>,
     /// The consensus type.
     pub consensus: ConsensusSpec,
@@ -74,7 +74,7 @@ pub struct GenesisOrg {
     pub endpoints: Vec<Address>,
 }
 
-/// Limits of a block, which is cut when the first one is reached. 0 means the default.
+/// Limits of a block. A block is cut as soon as any limit is reached. A value of 0 selects the default.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BatchSpec {
     /// Maximum number of envelopes (500).
@@ -284,7 +284,7 @@ pub fn organisation_group(
     Ok(group(&read_org(org, policies, warnings)?)?)
 }
 
-/// Policies of an organisation by its MSP id, and whether its certificates state roles.
+/// Builds an organisation's policies from its MSP id and a flag that indicates whether it uses node OUs.
 type PoliciesOf = fn(&str, bool) -> Policies;
 type GroupOf = fn(&Organization) -> Result<ConfigGroup, GenesisError>;
 

@@ -38,7 +38,7 @@ pub(super) struct FollowReport {
     pub(super) failures: Vec<String>,
 }
 
-/// The starting position in a channel.
+/// The position in a channel at which following starts.
 pub(super) struct Start {
     orderers: BlockSource,
     blocks: FailoverStream,
@@ -76,7 +76,8 @@ pub(super) async fn starts(
     Ok(starts)
 }
 
-/// The newest block of the orderers that order the channel. Waits for an election.
+/// Returns the number of the newest block on the orderers that are ordering the channel. Waits if a leader election is
+/// in progress.
 async fn newest(orderers: &BlockSource) -> Result<BlockNumber, LoadError> {
     let began = Instant::now();
     loop {
@@ -98,7 +99,8 @@ async fn newest(orderers: &BlockSource) -> Result<BlockNumber, LoadError> {
     }
 }
 
-/// An unreachable orderer is reported immediately.
+/// Whether to retry after this error. Connection errors are not retried, so that an unreachable orderer is reported
+/// immediately.
 fn is_awaited(error: &ReadError) -> bool {
     error.is_transient() && !matches!(error, ReadError::Connect(_))
 }
@@ -249,7 +251,8 @@ enum WaitOutcome {
     Ended(String),
 }
 
-/// True without reading if following began after `tip`.
+/// Whether the chain has been read up to `tip`. Also true if no block has been read, because following then began after
+/// `tip`.
 fn reached(seen: &ChainStats, tip: BlockNumber) -> bool {
     seen.newest.is_none_or(|newest| newest >= tip)
 }

@@ -33,7 +33,8 @@ impl LegError {
     }
 }
 
-/// Positions are indexes into the stream's envelopes; this part starts at `begin`.
+/// The part of a stream that uses one orderer. Positions are indexes into the stream's envelopes, and this part starts
+/// at `begin`.
 pub(super) struct Leg<'a> {
     work: &'a Work,
     begin: usize,

@@ -27,13 +27,13 @@ pub struct LoadReport {
     pub acknowledge: &'static str,
     /// Key types of the signers, such as `Ed25519`.
     pub key: String,
-    /// Requested envelopes per second; none for as many as possible.
+    /// Requested envelopes per second, or `None` for an unlimited rate.
     pub rate: Option<u32>,
     /// Envelopes to send.
     pub envelopes: usize,
     /// Data bytes of each envelope.
     pub payload_bytes: usize,
-    /// Number of broadcast streams; with `one_by_one`, of connections.
+    /// Number of broadcast streams, or the number of connections if `one_by_one` is set.
     pub streams: usize,
     /// Whether each envelope had its own stream.
     pub one_by_one: bool,
@@ -205,7 +205,7 @@ fn describe_loss(spec: &LoadSpec, loss: &Loss) -> String {
     format!("{}: {}", address.unwrap_or_default(), loss.reason)
 }
 
-/// Each key type once.
+/// Returns the distinct key types of the signers.
 fn keys(spec: &LoadSpec) -> String {
     let mut names: Vec<_> = spec.signers.iter().map(EnvelopeSigner::key_name).collect();
     names.sort_unstable();

@@ -65,7 +65,7 @@ pub(super) async fn bft_consenters(spec: &LoadSpec, lines: &[Line]) -> Option<us
 /// All orderers of BFT channels, and the number of consenters.
 pub(super) type Group = (BroadcastGroup, usize);
 
-/// Opens a stream to all of `group`, or without one to the orderer of `connection`.
+/// Opens a stream to all orderers in `group`, or to the orderer of `connection` if there is no group.
 pub(super) fn open(
     group: Option<&Group>,
     connection: &Connection,
@@ -150,7 +150,7 @@ pub(super) struct Work {
 }
 
 impl Work {
-    /// The envelope at `position`; none after the last.
+    /// Returns the envelope at `position`, or `None` if the position is past the end.
     pub(super) fn at(&self, position: usize) -> Option<usize> {
         let place = self.first + position * self.step;
         match &self.selection {

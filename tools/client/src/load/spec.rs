@@ -31,9 +31,9 @@ pub struct LoadSpec {
     pub streams: usize,
     /// Maximum number of in-flight envelopes per stream.
     pub in_flight_max: usize,
-    /// The acknowledgement level; none for the node's setting.
+    /// The acknowledgement level, or `None` to use the node's setting.
     pub acknowledge: Option<Acknowledge>,
-    /// Envelopes per second on all streams; none for as many as possible.
+    /// Envelopes per second across all streams, or `None` for an unlimited rate.
     pub rate: Option<u32>,
     /// How long to wait for the next response while envelopes are in flight, and for the next block while acknowledged
     /// envelopes are missing.

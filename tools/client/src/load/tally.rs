@@ -112,7 +112,7 @@ impl Tally {
         self.progress.acknowledged.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The envelope of this run for `channel` that a block entry contains.
+    /// Returns the index of the envelope in a block entry, if this run sent that envelope to `channel`.
     pub(super) fn find(&self, channel: usize, entry: &Bytes) -> Option<usize> {
         let index = *self.by_tail.get(&tail(entry))? as usize;
         (self.channel_of(index) == channel && self.envelopes[index] == *entry).then_some(index)

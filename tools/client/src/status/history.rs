@@ -42,7 +42,7 @@ struct Difference {
     message: String,
 }
 
-/// Adds the problem to both nodes where their blocks differ.
+/// Compares the nodes' blocks, and adds a problem to both nodes of each pair whose blocks differ.
 pub(super) async fn compare(access: &[NodeAccess], nodes: &mut [NodeStatus]) {
     // Collect the futures first: a closure in the stream would prevent this future from being spawned as a task.
     let comparing: Vec<_> = pairs(access, nodes).into_iter().map(compare_pair).collect();

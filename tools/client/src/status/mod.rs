@@ -136,7 +136,7 @@ impl NodeStatus {
             .any(|status| status.said.info.name == channel)
     }
 
-    /// Adds a problem of a channel that the node does not see itself.
+    /// Adds a channel problem that the node cannot detect itself.
     fn add_problem(&mut self, channel: &str, reason: Reason) {
         let mut channels = self.channels.iter_mut();
         let Some(found) = channels.find(|status| status.said.info.name == channel) else {

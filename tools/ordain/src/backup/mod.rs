@@ -34,8 +34,9 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 /// copy it. If no node is ordering the channel, the existing blocks are copied. `orderer ledger import` loads the copy
 /// into a node's data folder. The file uses Fabric's block file format.
 ///
-/// If a node fails or lacks a block, the command continues with the next node of the connection file. A node serves pruned blocks
-/// from its archive. If no node can, the command fails and names the first available block, for --from.
+/// If a node fails or lacks a block, the command continues with the next node of the connection file. A node serves
+/// pruned blocks from its archive. If no node can serve the block, the command fails and names the first available
+/// block, for --from.
 #[derive(Debug, clap::Args)]
 // Other commands use -o for the orderer; here it is the output file.
 #[command(mut_arg("orderer", |orderer| orderer.short(None)))]

@@ -89,7 +89,7 @@ fn no_such_key(key: KeyArg, listed: &[ListedIdentity<'_>]) -> Failure {
         key.algorithm()
     ))
     .hint(
-        "name one with --msp and --msp-id, or list it under \"identities\" in the connection file (orderer \
-         quickstart creates both types in a new folder)",
+        "specify such an identity with --msp and --msp-id, or list it under \"identities\" in the connection \
+         file (orderer quickstart creates both types in a new folder)",
     )
 }

@@ -94,7 +94,8 @@ pub(super) struct Args {
     /// Envelopes per second over all streams; unlimited if not given.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
-    /// Type of the signing key; the connection file must list an identity with it. Several are used in turn.
+    /// Type of the signing key; the connection file must list an identity with this key type. If several types are
+    /// specified, they are used in turn.
     #[arg(long, value_enum, value_delimiter = ',')]
     key: Vec<KeyArg>,
     /// Channel [default: the connection file's channel]. May be repeated: envelopes are spread over all.
@@ -279,7 +280,9 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
             report.missing,
             report.failures.join("; ")
         ))
-        .hint("they may or may not be lost; when the node is back, ordain deliver shows its blocks"));
+        .hint(
+            "the envelopes may or may not be lost; when the node is back, ordain deliver shows its blocks",
+        ));
     }
     let failure = Failure::new(format!(
         "{} acknowledged envelopes are missing, {} were delivered twice",

@@ -146,7 +146,7 @@ fn users(org: &Cursor<'_>, kind: OrgKind, domain: &str) -> Result<Vec<UserSpec>,
         .collect()
 }
 
-/// The key type for `algorithm`. `whose` is for errors.
+/// Returns the key type for `algorithm`. `whose` identifies the key's owner in error messages.
 fn key(algorithm: Option<&Cursor<'_>>, whose: &str) -> Result<KeyType, YamlError> {
     let Some(cursor) = algorithm else {
         return Ok(KeyType::P256);

@@ -53,7 +53,7 @@ impl<'a> NodeEntry<'a> {
         Ok(name)
     }
 
-    /// Its key type. `whose` is for errors.
+    /// Returns the entry's key type. `whose` identifies the key's owner in error messages.
     pub(super) fn key(&self, whose: &str) -> Result<KeyType, YamlError> {
         super::key(self.algorithm.as_ref(), whose)
     }
