@@ -31,8 +31,8 @@ pub fn of_own_organisation(file: &ConnectionFile) -> Option<IdentityFiles> {
     })
 }
 
-/// The member of an orderer organisation whose TLS certificate the file presents to admin listeners. The MSP id comes from
-/// `config`, or else from the manifest of the identity tree or the file's genesis block.
+/// Returns the member of an orderer organisation whose TLS certificate the file presents to admin listeners. The MSP id
+/// comes from `config`, or else from the manifest of the identity tree or the file's genesis block.
 pub fn of_nodes(file: &ConnectionFile, config: Option<&Bundle>) -> Option<IdentityFiles> {
     let certificate = file.admin_tls.as_ref()?.certificate.as_ref()?;
     let msp = certificate.parent()?.parent()?.join("msp");

@@ -268,7 +268,8 @@ impl BlockCopy {
         })
     }
 
-    /// Reads records up to block `wanted` or to the end, and returns the last one. Without `wanted`, updates `end`.
+    /// Reads records up to block `wanted` or to the end, and returns the last record read. If `wanted` is `None`, also
+    /// updates `end`.
     fn read_heads(&mut self, wanted: Option<BlockNumber>) -> Result<Option<Head>, CopyError> {
         let len = self.file.metadata().map_err(|source| self.disk(source))?.len();
         let mut input = BufReader::with_capacity(READ_BYTES, &self.file);

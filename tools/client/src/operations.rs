@@ -162,7 +162,7 @@ impl OperationsClient {
         Ok(Self { http, base })
     }
 
-    /// The node's readiness. With TLS it requires a client certificate.
+    /// Returns the node's readiness. If the listener uses TLS, this request requires a client certificate.
     pub async fn readiness(&self) -> Result<Readiness, AdminError> {
         self.get("/readyz?verbose").await
     }
@@ -198,7 +198,7 @@ impl OperationsClient {
         Err(refused(status, &body))
     }
 
-    /// Errors with status 503 have a regular body.
+    /// Sends a GET request. A response with status 503 has a regular body and is parsed normally.
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, AdminError> {
         let request = self.http.request(Method::GET, format!("{}{path}", self.base));
         let (status, body) = answer(request, &self.base).await?;

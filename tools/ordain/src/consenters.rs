@@ -34,12 +34,12 @@ pub(crate) fn applied(current: &Bundle, update: &UpdateEnvelope) -> Option<Bundl
     Bundle::new(current.channel_id().clone(), update.applied_to(current).ok()?).ok()
 }
 
-/// Returns warnings.
+/// Checks the consenters against the MSPs, and returns warnings.
 pub(crate) fn check_against_msps(current: &Bundle, new: &Bundle) -> Result<Vec<String>, Failure> {
     consenters::check_update(current, new, SystemTime::now()).map_err(|error| refusal(&error))
 }
 
-/// Prints warnings. Nodes that cannot be reached are not checked.
+/// Checks the consenters against the running nodes, and prints warnings. Nodes that cannot be reached are not checked.
 pub(crate) async fn check_against_nodes(
     current: &Bundle,
     new: &Bundle,

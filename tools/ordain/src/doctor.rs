@@ -66,7 +66,7 @@ impl Args {
     }
 }
 
-/// `options` are the flags that name the connection file, for the advice.
+/// Runs all checks. `options` are the flags that specify the connection file, which are included in the advice.
 async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let status = nodes.status().await;
     // The causes of forks come first, since the nodes report only their effects.

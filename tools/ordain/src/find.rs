@@ -43,7 +43,7 @@ pub(super) struct Args {
 #[derive(Serialize)]
 struct SearchHit {
     block: u64,
-    /// Index in the block, from 0; none for the hash of a block.
+    /// Zero-based index of the envelope in the block, or `None` if the id is a block hash.
     envelope: Option<u32>,
 }
 

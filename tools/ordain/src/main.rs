@@ -128,7 +128,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// A single thread, to leave the other cores to a node on the same machine.
+/// Runs the command on a single thread, to leave the other cores free for a node on the same machine.
 fn run(command: Command) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -224,7 +224,7 @@ fn mod_policy(old: Option<&String>, new: Option<&String>) -> Vec<Detail> {
     }
 }
 
-/// The differences by label: old entries in their order, then new ones.
+/// Returns the differences by label: first the old entries in their original order, then the added entries.
 fn side_by_side(old: &[Fact], new: &[Fact]) -> Vec<Detail> {
     let text_in = |facts: &[Fact], label: &str| {
         let mut same = facts.iter().filter(|fact| fact.label == label);

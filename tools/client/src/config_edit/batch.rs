@@ -19,7 +19,7 @@ pub struct BatchChange {
     pub absolute_max_bytes: Option<u32>,
     /// Preferred maximum size of a block.
     pub preferred_max_bytes: Option<u32>,
-    /// Time until an incomplete block is cut; above 0.
+    /// Time until an incomplete block is cut. Must be greater than 0.
     pub timeout: Option<Duration>,
 }
 

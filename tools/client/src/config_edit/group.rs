@@ -57,7 +57,7 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Reads a value; a missing one is an empty message.
+    /// Reads a value. A missing value is returned as an empty message.
     pub(super) fn value_or_default<M: Message + Default>(&self, key: &str) -> Result<M, EditError> {
         match self.value(key) {
             Err(EditError::NoValue { .. }) => Ok(M::default()),

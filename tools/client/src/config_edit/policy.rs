@@ -7,7 +7,7 @@ use protos::wire::protos::{AcLs, ApiResource};
 use super::EditError;
 use super::group::Group;
 
-/// Sets the policy at `path`, such as `/Channel/Application/Org1MSP/Writers`. A new one gets the `mod_policy`
+/// Sets the policy at `path`, such as `/Channel/Application/Org1MSP/Writers`. A new policy gets the `mod_policy`
 /// `Admins`.
 ///
 /// An existing policy keeps its `mod_policy`.
@@ -40,7 +40,7 @@ pub fn remove_policy(mut config: Config, path: &str) -> Result<Config, EditError
     }
 }
 
-/// The names of the groups below the root, and of the policy.
+/// Splits a policy path into the names of the groups below the root and the name of the policy.
 fn split(path: &str) -> Result<(Vec<&str>, &str), EditError> {
     let refuse = || EditError::Path {
         path: path.to_owned(),

@@ -57,8 +57,8 @@ pub enum FetchError {
 
 /// Fetches the newest block, and the config block that it refers to.
 ///
-/// Links and signatures are not verified. With a wrong config the channel refuses the resulting update, since an
-/// update contains the versions it was computed from.
+/// Links and signatures are not verified. If the fetched config is wrong, the channel rejects the resulting update,
+/// because an update contains the versions that it was computed from.
 pub async fn newest_config(
     connection: &Connection,
     signer: &EnvelopeSigner,

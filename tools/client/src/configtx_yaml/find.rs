@@ -7,12 +7,12 @@ use super::ConfigtxError;
 const NAMES: [&str; 2] = ["configtx.yaml", "configtx.yml"];
 const SYSTEM_FOLDER: &str = "/etc/hyperledger/fabric";
 
-/// Where to find the file.
+/// The location in which to search for the file.
 #[derive(Clone, Copy, Debug)]
 pub enum Source<'a> {
-    /// This file.
+    /// Use the file at this path.
     File(&'a Path),
-    /// In this folder, and nowhere else.
+    /// Search only this folder.
     Folder(&'a Path),
     /// In the folder named by `FABRIC_CFG_PATH`, if set; then in the working folder; then in `/etc/hyperledger/fabric`.
     Anywhere {

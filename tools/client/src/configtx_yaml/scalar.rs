@@ -10,7 +10,7 @@ use configtx::duration::GoDuration;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scalar<'a> {
     pub(super) text: &'a str,
-    /// Quoted, or from the environment: always a string.
+    /// Whether the scalar is quoted or comes from the environment. Such a scalar is always a string.
     pub(super) quoted: bool,
 }
 
@@ -99,7 +99,8 @@ impl Scalar<'_> {
     }
 }
 
-/// Decimal, `0x`, `0o`, `0b`, and octal with a leading 0, with or without a sign; at most 64 bits.
+/// Parses an optionally signed integer of at most 64 bits: decimal, prefixed with `0x`, `0o` or `0b`, or octal with a
+/// leading 0.
 fn integer(text: &str) -> Option<i128> {
     let (negative, digits) = match text.as_bytes().first()? {
         b'-' => (true, &text[1..]),
@@ -149,7 +150,7 @@ fn cut_off(value: f64) -> Option<i128> {
     (value.abs() < BEYOND_64_BITS).then_some(value as i128)
 }
 
-/// Digits, blanks, and one of `k`, `m`, `g` with or without `b`, in any letter case.
+/// Parses a size: digits, optional whitespace, and a case-insensitive unit `k`, `m` or `g`, optionally followed by `b`.
 fn size(text: &str) -> Option<i128> {
     let lower = text.to_ascii_lowercase();
     let number_and_unit = lower.strip_suffix('b').unwrap_or(&lower);

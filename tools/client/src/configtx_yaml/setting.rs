@@ -154,7 +154,7 @@ impl<'a> Setting<'a> {
         }
     }
 
-    /// An error that names the expected value.
+    /// Returns an error that describes the expected value and the value found.
     pub(super) fn expected(&self, expected: &str) -> Fault {
         let found = match &self.given {
             ValueSource::Environment(text) => format!("{text:?}"),

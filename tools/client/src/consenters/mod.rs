@@ -121,7 +121,8 @@ pub fn are_affected(old: &Bundle, new: &Bundle) -> bool {
     entries(old) != entries(new) || rules(old) != rules(new) || old.capabilities() != new.capabilities()
 }
 
-/// BFT members can renew their TLS certificates without a config update.
+/// Whether `fault` concerns the TLS certificate of a BFT member. BFT members can renew their TLS certificates without a
+/// config update.
 fn is_bft_tls_fault(config: &Bundle, fault: &Fault) -> bool {
     config.orderer().is_bft() && !fault.problem.is_about_identity()
 }

@@ -196,8 +196,9 @@ impl RunningNodes {
 
     /// Checks the consenters of `new`, which follows `old`, and returns warnings.
     ///
-    /// An existing consenter may get a key that its node does not have yet, since the config can be updated before the node.
-    /// That is refused if the key is another node's, or if several such entries leave no quorum.
+    /// An existing consenter may get a key that its node does not have yet, since the config can be updated before the
+    /// node. The update is rejected if the key belongs to another node, or if the mismatched entries would leave the
+    /// channel without a quorum.
     pub fn check_update(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
         let (before, mismatches) = (entries(old), self.mismatches(new));
         let is_same_type = old.orderer().consensus_type.kind == new.orderer().consensus_type.kind;
@@ -264,7 +265,8 @@ impl RunningNodes {
         Ok(())
     }
 
-    /// Raft and solo configs list no enrolment certificates, but peers verify blocks by them.
+    /// Checks that the channel would accept the nodes' block signatures. Raft and solo configs do not list enrolment
+    /// certificates, but peers use these certificates to verify blocks.
     fn check_signers(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
         if new.orderer().is_bft() {
             return Ok(Vec::new());

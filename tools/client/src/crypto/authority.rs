@@ -76,7 +76,8 @@ impl Authority {
 
     /// Reads the CA in `folder`: the first file ending in `.pem`, and its key from a file ending in `_sk`.
     ///
-    /// Its name and identifier come from the certificate; `subject` is for certificates that it issues.
+    /// The CA's name and identifier are read from its certificate; `subject` applies to the certificates that the CA
+    /// issues.
     pub(super) fn open(folder: &Path, subject: &SubjectSpec, now: SystemTime) -> Result<Self, CryptoError> {
         let (key_paths, certificate_path) = (find(folder, "_sk")?, find(folder, ".pem")?.remove(0));
         let certificate = read(&certificate_path)?;
@@ -242,7 +243,7 @@ fn subject_key_identifier(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> 
     })
 }
 
-/// The files of `folder` that end in `ending`, sorted by name. At least one.
+/// Returns the files in `folder` whose names end in `ending`, sorted by name. Fails if there are none.
 fn find(folder: &Path, ending: &str) -> Result<Vec<PathBuf>, CryptoError> {
     let entries = std::fs::read_dir(folder).map_err(|source| CryptoError::read(folder, source))?;
     let mut names: Vec<_> = entries

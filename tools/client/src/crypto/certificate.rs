@@ -1,7 +1,7 @@
 //! X.509 certificates in cryptogen's form: subjects, extensions, validity (`docs/spec/tools.md` §1.3).
 //!
-//! Written here because certificate crates cannot express subjects in which an organisation's unit and a node's role
-//! share one multi-valued part.
+//! The encoding is implemented here because certificate crates cannot express subjects in which an organisation's unit
+//! and a node's role share one multi-valued part.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -52,7 +52,7 @@ pub(super) struct Name {
 }
 
 impl Name {
-    /// Adds one part with all `values` of `attribute`; nothing if there are none.
+    /// Adds one part that contains all `values` of `attribute`. Does nothing if there are no values.
     pub(super) fn with(mut self, attribute: Attribute, values: &[&str]) -> Self {
         let encoded: Vec<_> = values
             .iter()
@@ -77,7 +77,7 @@ pub(super) struct Validity {
 }
 
 impl Validity {
-    /// Ten years from five minutes before `now`, rounded to a minute.
+    /// Returns a validity period of ten years that starts five minutes before `now`, rounded to a minute.
     pub(super) fn starting(now: SystemTime) -> Self {
         let since = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let minutes = (since + MINUTE / 2).as_secs() / MINUTE.as_secs();

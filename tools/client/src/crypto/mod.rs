@@ -128,7 +128,7 @@ pub struct OrgSpec {
     pub kind: OrgKind,
     /// Its domain: the name of its folder and the suffix of all names.
     pub domain: String,
-    /// Whether certificates state roles as organizational units. Otherwise the MSP lists the administrators.
+    /// Whether certificates encode roles as organizational units. Otherwise the MSP lists the administrators.
     pub node_ous: bool,
     /// The signing CA and the TLS CA.
     pub ca: CaSpec,
@@ -220,7 +220,7 @@ impl OrgSpec {
         }
     }
 
-    /// Adds a node `HOST.DOMAIN` whose TLS certificate is also for `host` and `more`.
+    /// Adds a node `HOST.DOMAIN` whose TLS certificate is also valid for `host` and `more`.
     #[must_use]
     pub fn with_node(mut self, host: &str, more: &[&str]) -> Self {
         let common_name = format!("{host}.{}", self.domain);
@@ -262,7 +262,8 @@ impl OrgSpec {
 /// Private keys get mode 0600. Existing files stay unchanged, and after an error no new ones remain.
 ///
 /// # Errors
-/// [`CryptoError::Exists`] if the folder of an organisation exists; see the other variants.
+/// Returns [`CryptoError::Exists`] if an organisation's folder already exists. See [`CryptoError`] for the other
+/// errors.
 pub fn make(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<OrgPaths>, CryptoError> {
     make_beside(root, orgs, OverwritePolicy::Refuse, now)
 }

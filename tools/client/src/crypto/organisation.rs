@@ -209,7 +209,7 @@ impl<'a> OrgGenerator<'a> {
         Ok(())
     }
 
-    /// The MSP folder of a signer. Without node OUs a user is its own administrator.
+    /// Writes the MSP folder of a signer. Without node OUs, each user is listed as its own administrator.
     fn signing_msp(&mut self, msp: &Path, name: &str, enrolled: &KeyAndCertificate, own_admin: bool) {
         let admin = if own_admin {
             (name.to_owned(), enrolled.certificate.clone())

@@ -22,7 +22,7 @@ macro_rules! codes {
         }
 
         impl Code {
-            /// The next step; `None` if it always depends on the case.
+            /// Returns the advice for this code, or `None` if the advice always depends on the specific case.
             pub fn advice(&self) -> Option<&'static str> {
                 match self {
                     $($(Self::$name => Some($advice),)?)*

@@ -48,7 +48,8 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// A finding with the [advice](Code::advice) for its code. With [`Severity::Ok`], advice makes it a note.
+    /// A finding with the [advice](Code::advice) for its code. A finding with [`Severity::Ok`] and advice is shown as a
+    /// note.
     pub fn new(severity: Severity, code: Code, place: impl Into<String>, what: impl Into<String>) -> Self {
         Self {
             next: code.advice().map(str::to_owned),

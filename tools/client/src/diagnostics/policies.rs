@@ -6,7 +6,7 @@ use prost::Message as _;
 
 use super::{Code, Finding};
 
-/// A small update with a few signatures, and the headers around it.
+/// Allowance for a small update with a few signatures and its headers.
 const UPDATE_BYTES: usize = 8 << 10;
 
 /// Returns findings about the policies and the size limit of `config`; empty if there are no problems.

@@ -12,7 +12,8 @@ pub fn cpu_time(process: u32) -> Option<Duration> {
         .map(|ticks| Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
 }
 
-/// Fields 14 and 15, user and kernel mode. Field 2 is the program's name, which may contain spaces and parentheses.
+/// Returns the sum of fields 14 and 15, the time spent in user mode and in kernel mode. Field 2 is the program's name,
+/// which may contain spaces and parentheses.
 fn ticks(stat: &str) -> Option<u64> {
     let (_, behind_name) = stat.rsplit_once(')')?;
     let mut times = behind_name.split_whitespace().skip(11);

@@ -45,8 +45,8 @@ pub(super) struct Start {
     verifier: Option<ChainVerifier>,
 }
 
-/// The starting block of each channel, before any block of the run. With a verifier, the first channel starts at the
-/// verifier's position.
+/// Returns the starting position of each channel, which precedes all blocks of the run. If a verifier is provided, the
+/// first channel starts at the verifier's position.
 pub(super) async fn starts(
     spec: &LoadSpec,
     mut verifier: Option<ChainVerifier>,

@@ -177,7 +177,7 @@ impl Count {
     }
 }
 
-/// Starts with block 0.
+/// Verifies a chain, starting from block 0.
 #[derive(Default)]
 struct Check(Option<ChainVerifier>);
 

@@ -71,9 +71,10 @@ pub struct LoadReport {
     pub node_cpu_seconds: Option<f64>,
     /// CPU time of the node per delivered envelope, in microseconds.
     pub node_cpu_us_each: Option<f64>,
-    /// Time from sending an envelope to its block. With a rate it counts from when the envelope was due.
+    /// Time from sending an envelope to its block. If a rate is set, the time is measured from the envelope's scheduled
+    /// send time.
     pub delivery: Latency,
-    /// Time from the same moment to the acknowledgement.
+    /// Time from sending an envelope to its acknowledgement, measured from the same starting point as `delivery`.
     pub acknowledgement: Latency,
     /// The reasons that streams failed over to another orderer.
     pub losses: Vec<String>,

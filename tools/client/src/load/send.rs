@@ -48,7 +48,8 @@ pub(super) async fn connect(spec: &LoadSpec) -> Result<Vec<Line>, ConnectError> 
     try_join_all((0..spec.streams).map(line)).await
 }
 
-/// Largest number of consenters of the channels, if all are of type BFT and there are several orderers.
+/// Returns the largest number of consenters among the channels, provided that all channels use BFT and there are
+/// several orderers.
 pub(super) async fn bft_consenters(spec: &LoadSpec, lines: &[Line]) -> Option<usize> {
     let (_, connection) = lines.first().filter(|_| spec.targets.len() > 1)?;
     let mut consenters = None;

@@ -51,7 +51,7 @@ fn is_enabled(ous: &Cursor<'_>) -> Result<bool, YamlError> {
     }
 }
 
-/// Empty if the key is missing.
+/// Returns the text of `key`, or an empty string if the key is missing.
 fn text(entry: &Cursor<'_>, key: &str) -> Result<String, YamlError> {
     let value = entry.get(key)?;
     let text = value.map(|value| value.scalar().map(|scalar| scalar.text.clone()));

@@ -60,7 +60,7 @@ impl MspFolder {
         }
     }
 
-    /// Whether certificates state roles, which lets policies distinguish clients from peers.
+    /// Whether certificates encode roles, which lets policies distinguish clients from peers.
     pub fn has_node_ous(&self) -> bool {
         self.settings.fabric_node_ous.is_some()
     }

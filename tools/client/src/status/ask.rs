@@ -137,7 +137,7 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
                 lag: 0,
                 said: derive_readiness(info),
             }),
-            // Removed since it was listed.
+            // The channel was removed after it was listed.
             Err(AdminError::Refused { status: 404, .. }) => {}
             Err(error) => return Err(error),
         }

@@ -125,7 +125,8 @@ impl NodeStatus {
         }
     }
 
-    /// Whether the list of channels is complete, which it is not while the node opens or closes them.
+    /// Whether the list of channels is complete. The list is incomplete while the node is opening or closing its
+    /// channels.
     fn has_listed_channels(&self) -> bool {
         [READY, NOT_READY].contains(&self.state.as_str())
     }

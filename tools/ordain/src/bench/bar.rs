@@ -21,7 +21,7 @@ pub(super) fn of_load(progress: &Arc<Progress>, envelopes: usize) -> ProgressBar
     })
 }
 
-/// Blocks of one chain; blocks of earlier chains do not count.
+/// Shows the progress of reading one chain. Blocks of previously read chains are not counted.
 pub(super) fn of_reading(progress: &Arc<Progress>, blocks: u64) -> ProgressBar {
     let before = progress.delivered.load(Ordering::Relaxed);
     show(progress, blocks, move |progress| {

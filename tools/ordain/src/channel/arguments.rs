@@ -35,7 +35,8 @@ impl ChannelArgs {
         })
     }
 
-    /// Defaults to the channel of the connection file. Not for commands that delete blocks.
+    /// Returns the specified channel, or else the channel of the connection file. Commands that delete blocks must not
+    /// use this default.
     pub(super) fn id_or_default(self, admin: &AdminArgs) -> Result<ChannelId, Failure> {
         admin.channel(self.channel.or(self.channel_id))
     }

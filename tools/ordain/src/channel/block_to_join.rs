@@ -28,7 +28,7 @@ type Addresses = BTreeSet<(String, u32)>;
 #[derive(Debug)]
 struct NewestConfig {
     block: SealedBlock,
-    /// None for BFT or an unreadable config.
+    /// The consenters' addresses, or `None` if the config is a BFT config or cannot be read.
     consenters: Option<Addresses>,
 }
 

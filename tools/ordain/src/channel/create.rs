@@ -99,7 +99,8 @@ impl Args {
     }
 }
 
-/// Fails if a node does not respond: it may already have a channel of this name, with another genesis block.
+/// Queries all nodes. Fails if a node does not respond, because that node may already have a channel of this name, with
+/// another genesis block.
 async fn survey(
     file: &ConnectionFile,
     source: &ChannelId,
@@ -128,7 +129,8 @@ async fn survey(
     Ok(nodes)
 }
 
-/// An unlisted consenter may already have a channel of this name, with another genesis block.
+/// Fails unless all consenters are listed, because an unlisted consenter may already have a channel of this name, with
+/// another genesis block.
 fn require_all_consenters(listed: usize, consenters: usize) -> Result<(), Failure> {
     if listed >= consenters {
         return Ok(());

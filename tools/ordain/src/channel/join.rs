@@ -108,7 +108,7 @@ fn print_joined(mut info: ChannelInfo, node: &AdminClient, json: bool) -> Result
     crate::output::line(format_args!("  joined on {}", node.url()))
 }
 
-/// The inner error covers the failures common to all joins.
+/// Joins the channel at a recent block. The inner error covers the failures that are common to all kinds of join.
 async fn join_recent(
     client: &AdminClient,
     block: Bytes,

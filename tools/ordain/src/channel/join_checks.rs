@@ -114,8 +114,8 @@ async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failur
     Ok(())
 }
 
-/// Only warns: the nodes may reach each other at different addresses than this host uses, for example in a container
-/// network.
+/// Warns if the consenters' addresses differ from those in the connection file. This is not an error, because the nodes
+/// may reach each other at different addresses than this host uses, for example in a container network.
 fn warn_of_other_addresses(config: &Bundle, file: &ConnectionFile, nodes: &RunningNodes) {
     let entries = entries(config);
     let running = entries.iter().filter(|entry| nodes.of(entry).is_some());

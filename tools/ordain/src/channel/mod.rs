@@ -194,7 +194,7 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
         let channel = ChannelId::parse(&entry.name).map_err(Failure::new)?;
         match client.info(&channel).await {
             Ok(info) => print_info(&info, false)?,
-            // Removed since it was listed.
+            // The channel was removed after it was listed.
             Err(AdminError::Refused { status: 404, .. }) => {}
             Err(error) => return Err(error.into()),
         }

@@ -13,7 +13,7 @@ use super::show::ShowArgs;
 
 /// Show the changes in an update file, and its required and present signatures.
 #[derive(Debug, clap::Args)]
-// Here --config is a channel config.
+// In this command, --config specifies a channel config, not a connection file.
 #[command(mut_arg("connection", |connection| connection.visible_alias(None)))]
 #[command(after_long_help = "Example:
   ordain config explain update.pb -c connection.json")]

@@ -18,7 +18,7 @@ pub(super) struct ShowArgs {
 }
 
 impl ShowArgs {
-    /// For commands that have no such flags of their own.
+    /// Returns the settings for commands that do not have their own --json and --versions flags.
     pub(super) fn inherited() -> Self {
         Self {
             json: output::is_json(),

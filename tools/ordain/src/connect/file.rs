@@ -11,7 +11,7 @@ use crate::Failure;
 
 /// Environment variable that names the default connection file.
 const VARIABLE: &str = "ORDAIN_CONNECTION";
-/// Used if it is in the working folder.
+/// Name of the default connection file, which is used if it exists in the working folder.
 const FILE_NAME: &str = "connection.json";
 
 /// The default file that this process used, for error messages.

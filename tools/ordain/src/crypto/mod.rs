@@ -188,7 +188,7 @@ impl Extend {
     }
 }
 
-/// Reads a file. An empty one is valid, as in cryptogen, but gets a warning.
+/// Reads a crypto-config.yaml file. An empty file is valid, as in cryptogen, but causes a warning.
 fn read(file: &Path) -> Result<Vec<OrgSpec>, Failure> {
     let config = CryptoConfig::read(file)?;
     output::warn(&config.warnings);

@@ -123,7 +123,7 @@ fn key_file(certificate: &Path) -> Result<PathBuf, Failure> {
     .hint("--new-key replaces TLS keys that are stored beside their certificates, such as tls/server.key"))
 }
 
-/// Never overwrites an earlier copy: a channel may still list that key.
+/// Saves a backup copy of `file`. An earlier copy is never overwritten, because a channel may still list that key.
 fn keep_copy(file: &Path) -> Result<(), Failure> {
     let mut copy = file.with_added_extension("old");
     for number in 2_u32.. {

@@ -147,7 +147,7 @@ impl Ports {
         Err(Failure::usage(format!("{address} is listed twice")))
     }
 
-    /// The first free port from `first` on.
+    /// Reserves and returns the first free port at or above `first`.
     pub(super) fn after(&mut self, node: &Address, first: u16) -> Result<u16, Failure> {
         let is_usable = |port: &u16| !is_local(node) || is_free(*port);
         let free = (first..=u16::MAX).find(|port| {

@@ -278,7 +278,7 @@ fn summary(status: &ClusterStatus, problems: &[Problem<'_>], colors: bool) -> St
     )
 }
 
-/// Empty if the count is 0.
+/// Formats the count as a list item, or returns an empty string if the count is 0.
 fn listed(count: usize, what: &str) -> String {
     match count {
         0 => String::new(),

@@ -115,7 +115,7 @@ fn acls(value: AcLs) -> Vec<Fact> {
         .collect()
 }
 
-/// A number of bytes, also in larger units if it is a multiple of them.
+/// Formats a number of bytes, adding the value in KiB or MiB if it is an exact multiple of that unit.
 fn bytes_text(bytes: u32) -> String {
     for (unit, name) in [(1 << 20, "MiB"), (1 << 10, "KiB")] {
         if bytes >= unit && bytes.is_multiple_of(unit) {

@@ -82,7 +82,7 @@ impl<'a> Converter<'a> {
             .collect()
     }
 
-    /// The organisations of a channel, which must all be described here.
+    /// Converts the organisations of a channel. All of them must be fully defined in the file.
     fn members(&mut self, sections: &[Organization]) -> Result<Vec<genesis::Organization>, Fault> {
         let member = |section: &Organization| {
             if section.skip_as_foreign {

@@ -177,7 +177,7 @@ impl Converter<'_> {
         })
     }
 
-    /// Reads the files of a consenter, which is named in errors.
+    /// Returns a function that reads a consenter's files and identifies the consenter in error messages.
     fn files_of(&self, host: &Text, port: u32) -> impl Fn(&Text, &str) -> Result<Bytes, Fault> {
         let about = format!("consenter {}:{port}", host.text);
         move |file, what| self.content(file, what).map_err(|fault| fault.about(&about))

@@ -160,7 +160,7 @@ fn key(algorithm: Option<&Cursor<'_>>, whose: &str) -> Result<KeyType, YamlError
     }
 }
 
-/// Negative counts are 0.
+/// Reads the `Count` key. Negative counts are treated as 0.
 fn count(cursor: &Cursor<'_>) -> Result<i64, YamlError> {
     let Some(count) = cursor.get("Count")? else {
         return Ok(0);
@@ -172,7 +172,7 @@ fn count(cursor: &Cursor<'_>) -> Result<i64, YamlError> {
     Ok(number.max(0))
 }
 
-/// Empty if the key is missing.
+/// Returns the text of `key`, or an empty string if the key is missing.
 fn text(cursor: &Cursor<'_>, key: &str) -> Result<String, YamlError> {
     Ok(optional(cursor, key, values::text)?.unwrap_or_default())
 }

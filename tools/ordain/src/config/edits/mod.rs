@@ -27,7 +27,7 @@ pub(super) use consenters::{
 };
 pub(super) use organisations::{AddOrg, RemoveOrg, Revoke, SetAnchorPeers, SetEndpoints, SetOrgMsp};
 
-/// A longer batch timeout is probably a unit mistake: clients time out sooner.
+/// A longer batch timeout probably has the wrong unit, because clients time out sooner.
 const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// One change to a config.

@@ -156,7 +156,7 @@ async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Fai
     Ok(nodes)
 }
 
-/// The node of a consenter, if it is ready for the migration.
+/// Returns the node of a consenter. Fails if the node is not ready for the migration.
 fn require_running<'a>(
     nodes: &'a RunningNodes,
     entry: &Consenter,

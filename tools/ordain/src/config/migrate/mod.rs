@@ -249,7 +249,8 @@ fn is_move_to_bft(current: &Bundle, next: &Bundle) -> bool {
     next.orderer().is_bft() && !current.orderer().is_bft()
 }
 
-/// An identity that cannot read the channel in maintenance mode could not finish the migration.
+/// Rejects identities outside the orderer organisations. An identity that cannot read the channel in maintenance mode
+/// could not finish the migration.
 fn refuse_outsider(session: &Session, current: &Bundle) -> Result<(), Failure> {
     let own = session.identity.msp_id();
     let organisations = &current.orderer().organizations;
