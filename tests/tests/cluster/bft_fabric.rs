@@ -1,6 +1,6 @@
 //! BFT channels that Ordain nodes share with Hyperledger Fabric nodes or take over from them.
 //!
-//! `ORDAIN_OTHER` is the path of Fabric's orderer. These cases are skipped if it is not set.
+//! `ORDAIN_OTHER` is the path of Fabric's orderer. These cases are skipped if the variable is not set.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -79,8 +79,8 @@ async fn assert_converged(cluster: &Cluster, oracle: &Oracle) {
     cluster.assert_no_panic();
 }
 
-/// Stops the load and waits for all members. Under load, a lagging Fabric member only fetches blocks. If it is missing
-/// just the last block, it detects that when the next one is ordered.
+/// Stops the load and waits for all members to catch up. Under load, a lagging Fabric member only fetches blocks. If
+/// that member is missing just the last block, it detects the gap when the next block is ordered.
 async fn pause(load: Load, cluster: &Cluster, oracle: &Oracle) {
     load.stop().await;
     let level = async || {

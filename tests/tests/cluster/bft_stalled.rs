@@ -1,4 +1,4 @@
-//! The last resort of `docs/operating/bft.md` for a stalled view change.
+//! Tests the last-resort procedure in `docs/operating/bft.md` for a stalled view change.
 
 use consensus::bft::records::Record;
 use consensus::wal::EngineLog;
@@ -9,7 +9,7 @@ use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
-/// The view that the members have left. The first member leads the next one.
+/// The view that the members have left. The first member leads the next view.
 const VIEW: u64 = 11;
 
 /// A lock of [`VIEW`] on the proposal `name`.
@@ -66,7 +66,7 @@ fn leave_view(cluster: &Cluster, node: usize, mut records: Vec<Record>) {
     log.write(&[(cluster.channel().clone(), write)]).expect("a write");
 }
 
-/// Members that finish proposals without Prepares can be left with such locks by a Byzantine leader.
+/// A Byzantine leader can leave conflicting locks on members that finish proposals without Prepares.
 pub(crate) async fn conflicting_locks_of_one_view_are_cleared_by_an_operator() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let (all, remaining, oracle) = (cluster.all(), [0, 1, 2], oracle());

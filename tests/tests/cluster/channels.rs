@@ -140,7 +140,7 @@ pub(crate) async fn manually_deleted_folders_are_recreated_after_removal() {
     remove(&cluster, NODE, "fixture").await;
     let member = &cluster.members[NODE];
     for folder in [member.snap_folder(), member.wal_folder()] {
-        let _ = fs::remove_dir_all(folder.join("fixture")); // as scripts do, whether or not it exists
+        let _ = fs::remove_dir_all(folder.join("fixture")); // scripts delete the folder whether or not it exists
     }
     cluster.orders(&[0, 1], &oracle).await;
     cluster.join(&[NODE]).await;
@@ -250,7 +250,7 @@ pub(crate) async fn crash_at_any_moment_of_join_is_recovered() {
     first_goes_on(&cluster, &oracle).await;
 }
 
-/// A removal begins by writing a marker. After that, the next start completes the removal from any state.
+/// A removal begins by writing a marker. Once the marker exists, the next start completes the removal from any state.
 pub(crate) async fn crash_at_each_removal_step_is_recovered() {
     let (mut cluster, oracle) = three().await;
     for step in ["marked", "unlinked", "logless"] {

@@ -13,7 +13,7 @@ use super::wiped::{assert_counts, mend};
 
 /// Message that a node reports for an unreadable log.
 const LOST: &str = "the raft log cannot be read";
-/// Message that the only member of a channel reports in that case.
+/// Message that the only member of a channel reports for an unreadable log.
 const LOST_TO_NOBODY: &str = "Starting a new raft log after block";
 const DAMAGED: usize = 2;
 

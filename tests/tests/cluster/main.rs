@@ -30,7 +30,7 @@
 //! | `listeners` | separate cluster and client listeners |
 //! | `refused` | invalid cluster messages |
 //! | `relied_on` | other behaviour specified in `docs/spec/dropin.md` §3 and §5 |
-//! | `told` | the log texts of `docs/spec/dropin.md` §2 |
+//! | `told` | the log messages of `docs/spec/dropin.md` §2 |
 //! | `restarts` | twenty simultaneous restarts of three nodes under load |
 //! | `renewal` | certificates of all nodes renewed with new keys |
 //! | `rotation` | certificate renewal with `ordain config rotate` |

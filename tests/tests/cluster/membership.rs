@@ -77,7 +77,8 @@ pub(crate) async fn self_removed_leader_transfers_leadership_and_follows() {
     cluster.assert_converged(&members, &oracle).await;
 }
 
-/// The follower does not yet know which members are alive. The update must wait for that instead of being rejected.
+/// The follower does not yet know which members are alive. The update must wait for that information instead of being
+/// rejected.
 pub(crate) async fn membership_changes_through_just_started_follower() {
     let mut cluster = Cluster::start(&ClusterSpec::of(4)).await;
     let (all, oracle) = (cluster.all(), oracle());

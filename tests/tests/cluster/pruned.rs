@@ -188,7 +188,7 @@ pub(crate) async fn single_node_repairs_corrupt_blocks_from_its_archive() {
     cluster.stop(&[0]);
     ended_with(0, &cluster.ledger_tool(0, &["verify"]));
 
-    // The objects alone form a copy of the chain, even if their ranges overlap.
+    // The archived objects by themselves form a copy of the chain, even if their ranges overlap.
     let objects = files(&archive(&cluster, 0).join("fixture"), ".blocks");
     let objects: Vec<_> = objects
         .iter()

@@ -145,8 +145,8 @@ async fn first_answer(
     }
 }
 
-/// First the timeout is shorter than an election, so only the timeout can end the wait. Then it is long enough for a
-/// leader to be elected.
+/// In the first run, the timeout is shorter than an election, so only the timeout can end the wait. In the second run,
+/// the timeout is long enough for a leader to be elected.
 pub(crate) async fn submission_after_startup_waits_for_leader_until_timeout() {
     let mut spec = ClusterSpec::of(3);
     "500ms".clone_into(&mut spec.options.tick_interval);

@@ -12,7 +12,7 @@ use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
 
-/// A block that is neither a config block nor the one before it.
+/// The number of a block that is neither a config block nor the predecessor of a config block.
 const OLD: u64 = 3;
 
 /// Starts a channel with a config block between normal blocks, and a spare node.

@@ -107,7 +107,7 @@ impl Field {
         }
     }
 
-    /// Waits until node 0 has counted one refusal more than `before`.
+    /// Waits until node 0 has counted more rejections than `before`.
     async fn until_counted(&self, what: &str, before: u64) {
         let counted = async || (self.refusals() > before).then_some(());
         self.cluster
@@ -121,7 +121,7 @@ impl Field {
     }
 }
 
-/// Counts rejected streams and messages. The log levels of [`telling`] log every occurrence of both.
+/// Counts rejected streams and messages. With the log levels of [`telling`], every rejection is logged.
 fn refusals(log: &str) -> u64 {
     let is_refusal = |line: &&str| {
         (line.contains("Stream from ") && line.contains(" ended: "))

@@ -1,5 +1,6 @@
-//! Renews the certificates of all nodes with new keys, as operators do: install the new files on every node, then
-//! update the channel config and restart the node, one node at a time (`docs/spec/dropin.md` §5).
+//! Renews the certificates of all nodes with new keys, as operators do (`docs/spec/dropin.md` §5). The new files are
+//! first installed on every node. Then, for one node at a time, the channel config is updated and the node is
+//! restarted.
 
 use std::process::Command;
 use std::sync::Arc;

@@ -13,7 +13,8 @@ const TWENTY: Restarts = Restarts {
     level: Acknowledge::Committed,
 };
 
-/// Minimum total of acknowledgements. Far fewer would mean that the clients were idle during the restarts.
+/// Minimum total number of acknowledgements. A much lower number would mean that the clients were idle during the
+/// restarts.
 const ACKNOWLEDGED_MIN: usize = 21 * TWENTY.acknowledged;
 
 pub(crate) async fn twenty_simultaneous_restarts_cause_no_loss_or_errors() {

@@ -64,8 +64,8 @@ pub(crate) async fn submissions_are_ordered_and_read_once_despite_killed_nodes()
     for _ in 0..SUBMITTERS {
         submitters.spawn(keep_submitting(client.clone(), receipts.clone(), stop.clone()));
     }
-    // After a disconnect, the client waits for envelopes that may still be ordered before it resends them. This is
-    // faster than for an unreachable node, because a process exit is detected.
+    // After a disconnect, the client waits for envelopes that may still be ordered before it resends them. The wait is
+    // shorter than for an unreachable node, because the client detects that the process has exited.
     let time_max = Options::default().settle;
     let goes_on = async |what: &str| {
         let count = || receipts.lock().expect("receipts").len();

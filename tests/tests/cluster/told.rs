@@ -121,7 +121,7 @@ pub(crate) async fn leaders_are_logged_again_after_restart() {
     assert_eq!(log.next(&cluster, &changed).await, changed);
     log.next(&cluster, "Store ActiveNodes [").await;
     cluster.members[leader].node.kill();
-    // The leader changes first to none, then to the successor.
+    // The reported leader changes first to no leader, and then to the successor.
     let lost = format!("Raft leader changed: {} -> ", leader + 1);
     log.next(&cluster, &lost).await;
     let next = cluster.leader_other_than(leader).await;

@@ -132,7 +132,7 @@ async fn with_founder_wiped(mut cluster: Cluster, oracle: &Oracle) -> Cluster {
     cluster
 }
 
-/// The genesis block has no address of another node, so the command must choose a later block.
+/// The genesis block does not contain the address of any other node, so the command must choose a later block.
 pub(crate) async fn wiped_founder_joins_with_newest_config_block() {
     let spec = with_default_suspicion(ClusterSpec::of(1).with_spares(2));
     let oracle = oracle();

@@ -51,7 +51,7 @@ fn collect(folder: &Path, files: &mut Vec<String>) {
     }
 }
 
-/// Messages that occur only in tests do not count.
+/// Messages that occur only in tests are ignored.
 fn is_of_tests(path: &Path) -> bool {
     path.ends_with("tests") || path.ends_with("tests.rs")
 }

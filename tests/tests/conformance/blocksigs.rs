@@ -14,7 +14,7 @@ struct Case {
     signatures_valid: bool,
 }
 
-/// Runs one of `blocksigs/cases.json`.
+/// Runs one case from `blocksigs/cases.json`.
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let bundle = folder.bundle(&case.channel_config_from)?;

@@ -33,7 +33,7 @@ struct Case {
     signatures_valid: Option<bool>,
 }
 
-/// Runs one of `chain/cases.json`.
+/// Runs one case from `chain/cases.json`.
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let all = folder.cases("chain")?.into_iter();
     let chains = Chains {

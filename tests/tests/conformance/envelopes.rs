@@ -27,7 +27,7 @@ struct Expected {
     status_name: String,
 }
 
-/// Runs one of `envelopes/cases.json`.
+/// Runs one case from `envelopes/cases.json`.
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let bundle = folder.bundle(&case.channel_config_from)?;
@@ -44,12 +44,12 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
     Ok(())
 }
 
-/// Returns the rules if `name` is the only existing channel.
+/// Looks up the rules of channel `name` on a node whose only channel has these `rules`.
 fn rules_of(rules: &Arc<Rules>, name: &str) -> Option<Arc<Rules>> {
     (rules.bundle().channel_id().as_str() == name).then(|| rules.clone())
 }
 
-/// Number of signatures by one key that exercises every verification path.
+/// Number of signatures by one key that is needed to exercise every verification path.
 const BATCH: usize = 20;
 
 /// Like [`processor::process`], but verifies the signature in a batch, as a busy stream does.

@@ -63,7 +63,7 @@ impl Protocol for Bft {
     const NAME: &'static str = "bft";
     const NODES: usize = NODES;
     const TICK: Micros = Micros::millis(250);
-    /// Several consecutive leaders may be Byzantine, and the view change timeout grows with each.
+    /// Several consecutive leaders may be Byzantine, and the view change timeout grows with each of them.
     const SETTLE_TIMEOUT: Micros = Micros::secs(60);
     const BYZANTINE: bool = true;
     const BUGS: &'static [Bug] = &[
@@ -186,7 +186,7 @@ impl Protocol for Bft {
     }
 
     fn on_link(world: &mut World<Self>, from: usize, to: usize, event: LinkEvent) {
-        // The core is not told about streams, so a broken one reopens immediately.
+        // The core is not notified of stream failures, so a broken stream reopens immediately.
         if event == LinkEvent::StreamBroken {
             let stream = world.network.break_stream(from, to);
             world.network.open(stream);

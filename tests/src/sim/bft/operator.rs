@@ -6,7 +6,8 @@ use super::{Bft, NODES};
 use crate::sim::kernel::{SimResult, World};
 
 impl World<Bft> {
-    /// Submits an update of one node's config to that node or to all. Each node wraps it in its own CONFIG envelope.
+    /// Computes an update from one node's config, and submits it to that node or to all nodes. Each node wraps the
+    /// update in its own CONFIG envelope.
     pub(super) fn request_random_change(&mut self) -> SimResult {
         let node = self.rng.index(NODES);
         let Some(content) = self.state_of(node).map(|checks| checks.rules().content.clone()) else {

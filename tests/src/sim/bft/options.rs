@@ -6,7 +6,7 @@ use crate::sim::kernel::{Fault, LinkQuality, Micros, Options, Rng};
 
 #[derive(Debug)]
 pub(super) struct BftOptions {
-    /// The number of Byzantine members. Together with a wiped member they are at most f.
+    /// The number of Byzantine members. Byzantine and wiped members together number at most f.
     pub(super) byzantine: usize,
     pub(super) settings: Settings,
     /// Minimum and maximum time to validate a proposal.
@@ -82,7 +82,8 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<Wipe>, BftOptions) {
     (common, bft)
 }
 
-/// Timeouts are short, so that much happens in little time. Some are short enough to depose honest leaders.
+/// Timeouts are short, so that a short simulation covers many events. Some timeouts are short enough to depose honest
+/// leaders.
 pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
     let shortest = rng.pick(&[500, 1_500, 1_500]);
     Settings {

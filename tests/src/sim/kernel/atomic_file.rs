@@ -17,7 +17,7 @@ pub(super) fn write_atomic(folder: &dyn Directory, name: &str, content: &[u8]) -
     folder.sync_dir()
 }
 
-/// Reads a file, if it exists. More than `bytes_max` bytes are an error.
+/// Reads a file, if it exists. Returns an error if the file is larger than `bytes_max` bytes.
 pub(super) fn read_bounded(
     folder: &dyn Directory,
     name: &str,

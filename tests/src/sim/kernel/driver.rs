@@ -120,7 +120,7 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// Queues a log write. The core is notified when it is durable.
+    /// Queues a log write. The core is notified when the write is durable.
     pub fn persist(&mut self, run: Run, number: u64, write: LogWrite) -> SimResult {
         self.with_member(run, |member| member.queued.push((number, write)));
         if self.has_bug(Bug::PersistedBeforeSync) {

@@ -71,7 +71,7 @@ impl SimLog {
         Ok((log, state))
     }
 
-    /// Whether the log stores a disk generation. It does not if only the previous release has used it.
+    /// Whether the log stores a disk generation. A log that only the previous release has used stores no generation.
     pub fn has_marker(&self) -> bool {
         replay(&*self.file, |_, _| ()).is_ok_and(|(_, stored, _)| stored.is_some())
     }
@@ -183,7 +183,7 @@ fn record_at(content: &Bytes, at: usize) -> Option<Bytes> {
     };
     let (len, crc) = (number(at)? as usize, number(at + 4)?);
     let from = at + HEAD_BYTES;
-    // Frames are never empty, so zeros are a hole.
+    // Frames are never empty, so a length of zero indicates a hole in the file.
     if len == 0 || from + len > content.len() {
         return None;
     }

@@ -145,7 +145,7 @@ impl Network {
         self.stream(from, to)
     }
 
-    /// Opens a stream, unless it is outdated, already open or cut. Returns whether it did.
+    /// Opens a stream, unless it is outdated, already open or cut. Returns whether the stream was opened.
     pub fn open(&mut self, stream: Stream) -> bool {
         let link = self.link(stream.from, stream.to);
         let opens = link.stream == stream.number && !link.is_open && link.cut_by.is_none();

@@ -18,9 +18,9 @@ pub struct Run {
 /// A machine, which outlives its processes.
 pub struct Node<P: Protocol> {
     pub disk: SimDisk,
-    /// How often the disk was restored from a copy.
+    /// The number of times that the disk was restored from a copy.
     pub disk_generation: u64,
-    /// How often a process was started.
+    /// The number of times that a process was started.
     pub runs: u64,
     /// The tick interval, including this node's clock drift.
     pub tick: Micros,

@@ -11,8 +11,8 @@ impl Rng {
         Self(seed)
     }
 
-    /// Returns an independent generator without advancing this one. Drawing a new option from it leaves the other
-    /// options of every seed unchanged.
+    /// Returns an independent generator without advancing this generator. Drawing a new option from the returned
+    /// generator leaves the other options of every seed unchanged.
     #[must_use]
     pub fn fork(&self) -> Self {
         Self(!self.0)

@@ -28,7 +28,7 @@ pub struct World<P: Protocol> {
     pub nodes: Vec<Node<P>>,
     /// True until the cluster is healed.
     pub in_fault_phase: bool,
-    /// The node that has lost durable data. At most one does.
+    /// The node that has lost durable data. At most one node loses data in a simulation.
     pub wiped: Option<usize>,
     /// How many distinct envelopes clients have used.
     pub envelopes: usize,

@@ -20,7 +20,7 @@ impl World<Raft> {
         let target = match self.member(run).map(|member| member.state.catch_up) {
             Some(Some(target)) => Some(target),
             None if is_raft => None,
-            // Neither a member that is up to date nor a node of another consensus type pulls.
+            // Neither an up-to-date member nor a node of another consensus type pulls blocks.
             _ => return Ok(()),
         };
         let height = self.height(run.node);
@@ -100,7 +100,7 @@ impl World<Raft> {
         Ok(true)
     }
 
-    /// Passes the pulled blocks that the core has not seen to it, followed by the new tip.
+    /// Passes the core the pulled blocks that it has not seen, followed by the new tip.
     fn finish_catch_up(&mut self, run: Run) -> SimResult {
         self.with_member(run, |member| member.state.catch_up = None);
         let first_unseen = self.member(run).and_then(|member| member.core.unseen_from());

@@ -65,7 +65,7 @@ pub(super) fn is_raft(rules: &Rules) -> bool {
     rules.bundle().orderer().consensus_type.kind == ETCDRAFT
 }
 
-/// Returns the consenters of a Raft channel, and none for other consensus types.
+/// Returns the consenters of a Raft channel, or an empty list for other consensus types.
 pub fn consenters(rules: &Rules) -> Result<Vec<Consenter>, String> {
     if !is_raft(rules) {
         return Ok(Vec::new());

@@ -63,7 +63,7 @@ impl World<Raft> {
         state.stale_id = None;
         state.synced = Height(0);
         if self.options.members == 1 {
-            // With a genesis block that lists only this node it would start a second chain (ADR 017).
+            // With a genesis block that lists only this node, the node would start a second chain (ADR 017).
             let heights = self.nodes.iter().map(|other| other.state.synced);
             self.nodes[node].state.join_height = heights.max().unwrap_or_default();
         }
@@ -77,7 +77,7 @@ impl World<Raft> {
         let log = SimLog::open(&self.nodes[node].disk.copy().root(), None);
         let identity = log.ok().and_then(|(_, stored)| stored.identity);
         let Some(identity) = identity.filter(|own| own.id == id) else {
-            return Ok(()); // it has not written a log under this id yet
+            return Ok(()); // the node has not written a log under this id yet
         };
         let root = self.nodes[node].disk.root();
         let is_lost = match wipe {
@@ -133,7 +133,7 @@ impl World<Raft> {
         node.state.synced = Height(0);
     }
 
-    /// Removes the channel from a node, provided that a node which it will ask has all its blocks.
+    /// Removes the channel from a node, provided that one of the nodes that it will query has all of its blocks.
     fn remove_channel(&mut self, run: Run) -> SimResult {
         let (node, height) = (run.node, self.height(run.node));
         let mut asked = nodes_in_metadata(&self.state(run).consensus_metadata())?;

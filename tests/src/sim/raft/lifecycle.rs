@@ -25,7 +25,7 @@ impl World<Raft> {
     pub(super) fn start_process(&mut self, node: usize) -> SimResult {
         let has_lost_log = self.protocol.lost_logs.contains_key(&node);
         if !has_lost_log {
-            self.nodes[node].state.stale_id = None; // it was only in memory
+            self.nodes[node].state.stale_id = None; // the stale id was kept only in memory
         }
         // The previous release cannot detect a restored disk, but respects a loss that is already recorded.
         let may_downgrade = self.nodes[node].disk_generation == 0 || has_lost_log;
@@ -155,7 +155,7 @@ impl World<Raft> {
         log.sync()
     }
 
-    /// Records in the log that the ledger will get ahead of it, as a follower does before it pulls blocks.
+    /// Records in the log that the ledger will advance beyond the log, as a follower does before it pulls blocks.
     fn record_following(&mut self, run: Run) -> SimResult {
         let recorded = self.amend_log(run.node, |stored| {
             Some(LogWrite {
@@ -198,7 +198,7 @@ impl World<Raft> {
         self.flush_blocks(run)?;
         self.flush_log(run, last)?;
         let Some(id) = self.member(run).map(|member| member.id) else {
-            return Ok(()); // it crashed while flushing
+            return Ok(()); // the node crashed while flushing
         };
         match ended {
             Ended::Halted => {
@@ -216,7 +216,8 @@ impl World<Raft> {
         Ok(())
     }
 
-    /// If the node's own config still lists it as `id`, it follows until a config assigns another id.
+    /// If the node's own config still lists it as `id`, the node remains a follower until a config assigns it another
+    /// id.
     fn become_follower(&mut self, run: Run, id: ConsenterId) -> SimResult {
         let certificate = self.certificate(run.node);
         let state = self.state(run);

@@ -63,7 +63,8 @@ pub struct Raft {
     options: RaftOptions,
     configs: Configs,
     genesis: Block,
-    /// Nodes that have lost the log of this id. An operator must remove them and add them again.
+    /// Nodes that have lost their log, each with the id that it used. An operator must remove these nodes and add them
+    /// again.
     lost_logs: BTreeMap<usize, ConsenterId>,
     /// Requested config changes, each with the consenters that it was computed from.
     requested: Vec<(Vec<Consenter>, Change)>,

@@ -56,7 +56,7 @@ pub struct MemberState {
     pub(super) voters: usize,
     pub(super) queued_blocks: Vec<QueuedBlock>,
     pub(super) unsynced_blocks: Vec<AppendedBlock>,
-    /// The last block that the core wants pulled.
+    /// The last block that the core has requested to be pulled.
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) is_checking_if_new: bool,
     /// The former members to ask, besides the consenters, while the core checks whether it was removed.

@@ -61,8 +61,8 @@ impl World<Raft> {
                 run.node
             ));
         }
-        // Retry if no source responds or its disk has stopped. A single consenter would start a new chain instead, so its
-        // operator joins it only once a follower with the blocks responds.
+        // Retry if no source responds or the source's disk has stopped. A single consenter would start a new chain
+        // instead of retrying, so its operator joins it to the channel only once a follower with the blocks responds.
         let Some(origin) = source.and_then(|source| self.state_of(source)?.origin().ok()) else {
             self.schedule_for(run, RETRY_INTERVAL, move |world, run| {
                 world.check_if_removed(run, first)

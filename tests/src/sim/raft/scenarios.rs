@@ -42,8 +42,8 @@ impl World<Raft> {
         Ok(())
     }
 
-    /// Every member must accept a fresh envelope. It may first detect that its log is lost and be replaced, or be removed
-    /// by an earlier update.
+    /// Every member must accept a fresh envelope. Before that, a member may detect that its log is lost and be
+    /// replaced, or be removed by an earlier update.
     fn submit_to_each_member(&mut self) -> SimResult {
         for (node, envelope) in self.members().into_iter().zip(RESERVED_ENVELOPES) {
             let deadline = self.now + Raft::SETTLE_TIMEOUT;
@@ -129,7 +129,7 @@ impl World<Raft> {
             if world.members().is_empty() {
                 return Ok(true);
             }
-            // Only one of the members can get it ordered.
+            // Only one of the members can get the config change ordered.
             for run in world.running() {
                 if world.member(run).is_some() && is_raft(world.state(run).checks.rules()) {
                     let submission = type_change(run.node, world.state(run).checks.rules())?;

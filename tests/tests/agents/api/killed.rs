@@ -4,9 +4,9 @@
 //! bank <──payments── north ──payments──> south        an agent each, and a node, all processes of their own
 //! ```
 //!
-//! North pays in two payment channels: its own, where it creates the states, and one opened by the bank, where it
-//! requests them. Both are closed at the end. A confirmed payment must count exactly once, and an unconfirmed payment
-//! at most once.
+//! North pays in two payment channels: its own, where north creates the states, and one opened by the bank, where north
+//! requests the states from the bank. Both payment channels are closed at the end. A confirmed payment must count
+//! exactly once, and an unconfirmed payment at most once.
 
 use futures::future::join_all;
 use ordain_agent::api::v1::PaymentChannelRequest;

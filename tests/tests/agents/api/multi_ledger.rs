@@ -35,7 +35,7 @@ struct Pair {
     agreement: Agreement,
 }
 
-/// The leader has given `amount` in paris for twice as much in rome.
+/// Returns the balances after the leader has exchanged `amount` in paris for twice as much in rome.
 fn balances(amount: u64) -> Balances {
     Balances {
         leader: vec![100 - amount, 2 * amount],

@@ -36,7 +36,7 @@ fn unpack(folder: &Path) -> [Agent; 3] {
     for file in files.chain(["orderer1/orderer.yaml".to_owned()]) {
         let file = folder.join(file);
         let mut text = fs::read_to_string(&file).expect("settings");
-        // In two steps, since a free port may be one of the stored ones.
+        // Replace the ports in two steps, since a free port may equal one of the stored ports.
         for (stored, _) in &ports {
             text = text.replace(&stored.to_string(), &format!("<{stored}>"));
         }
@@ -55,7 +55,7 @@ fn unpack(folder: &Path) -> [Agent; 3] {
     })
 }
 
-/// Waits until a command prints this under `key`.
+/// Waits until a command prints the `expected` value under `key`.
 fn wait_for(agent: &Agent, command: &[&str], key: &str, expected: &Value) {
     let end = Instant::now() + TIMEOUT;
     loop {

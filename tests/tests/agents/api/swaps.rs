@@ -140,7 +140,7 @@ impl Market {
         until("south sees it", async || listed(south)[0]["stage"] == "open").await;
     }
 
-    /// South has no name for north.
+    /// South's settings do not define a partner name for north.
     async fn accept(&self) {
         let south = &self.agents[2];
         until("the offer comes", async || {

@@ -1,5 +1,5 @@
-//! An application has payment channels of its own protocol watched, and queries how its agent's payment channels were
-//! closed.
+//! An application asks an agent to watch the payment channels of its own protocol, and queries how the agent's payment
+//! channels were closed.
 
 #[path = "../../../released/programs/game.rs"]
 #[allow(unreachable_pub, reason = "a standalone program")]
@@ -22,7 +22,8 @@ use tonic::{Code, Streaming};
 
 use super::*;
 
-/// North's account is the leader with 100, and south's is the follower. No agent knows their protocol.
+/// North's account is the leader and deposits 100, and south's account is the follower. No agent implements their
+/// protocol.
 struct Pair {
     tag: ChannelTag,
     keys: [AccountKey; 2],
@@ -192,7 +193,7 @@ async fn check_subs_and_preimages(pair: &Pair, agent: &Agent) {
     }
 }
 
-/// North cheats through the bank's agent, to which it has published state 1 only.
+/// North cheats through the bank's agent, to which north has published only state 1.
 #[test]
 fn published_state_refutes_old_one_after_kill() {
     let runtime = Runtime::new().expect("the runtime should start");

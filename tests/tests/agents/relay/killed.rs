@@ -95,7 +95,7 @@ fn sessions_are_paid_despite_kills_in_every_stage() {
     for place in 0..STAGES.len() {
         let met = runtime.block_on(market.comes_to(place));
         println!("killed while the session is {met}");
-        // Another session may already be open, but no further one is opened.
+        // Another session may already be open, but no further session is opened.
         is_over.store(place > 0, Ordering::Relaxed);
         market.kill_and_start(&runtime);
     }
@@ -120,7 +120,7 @@ fn sessions_are_paid_despite_kills_in_every_stage() {
     println!("{good} good answers, {bad} others; {claimed} requests claimed");
     assert_eq!(income, claimed * PRICE);
     assert!(claimed <= good + OPEN_MAX * bad, "a request counts twice");
-    // A crash loses the requests that the miner served just before it.
+    // A crash loses the requests that the miner served just before the crash.
     assert!(claimed > good / 2, "the served requests were not claimed");
     market.check_money(income);
 }

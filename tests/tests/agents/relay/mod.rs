@@ -49,14 +49,14 @@ const BOND: u64 = 300;
 /// North's initial balance, and its stake per session.
 const MONEY: u64 = 1_000_000;
 const STAKE: u64 = 30_000;
-/// Staked by suppliers. The bond of a claim exceeds its payout.
+/// The amount that suppliers stake. The bond of a claim exceeds its payout.
 const SUPPLIER_STAKE: u64 = 10 * STAKE;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(2);
 const EVENTS_MAX: usize = 1000;
 
-/// In beats of 100 ms.
+/// Returns the durations of the session stages, for beats of 100 ms.
 fn windows() -> Windows {
     Windows {
         relay_session_ms: 5000,
@@ -211,7 +211,8 @@ struct Part {
     settled: Option<Settled>,
 }
 
-/// Returns all parts reported by channel events, oldest first. Asserts that none is claimed twice.
+/// Returns the suppliers' parts in all sessions, as reported by channel events, oldest first. Asserts that no part is
+/// claimed twice.
 fn parts(bank: &Member) -> Vec<Part> {
     let (mut parts, mut next): (Vec<Part>, u64) = (Vec::new(), 0);
     loop {

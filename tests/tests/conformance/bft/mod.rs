@@ -114,7 +114,7 @@ struct RequestCase {
     identity: Identity,
 }
 
-/// Both empty for an envelope that cannot be read.
+/// Both fields are empty for an envelope that cannot be read.
 #[derive(Deserialize)]
 struct Identity {
     client: String,
