@@ -1,8 +1,8 @@
 //! Checks the block with which a node joins a channel.
 //!
-//! These checks need only the block. The orderer checks whether it runs the consensus type, and whether it is a member.
-//! The texts are those of the REST interface; tools compare some of them (`docs/spec/dropin.md` §3). Source:
-//! `docs/spec/rules.md` §12, `docs/spec/behaviour.md` §8.
+//! These checks need only the block. The orderer separately checks that it supports the consensus type, and whether it
+//! is a member of the channel. The error messages are returned by the REST API, and tools match some of them
+//! (`docs/spec/dropin.md` §3). Source: `docs/spec/rules.md` §12, `docs/spec/behaviour.md` §8.
 
 use protos::block;
 use protos::wire::common::{Block, ConfigGroup};
@@ -59,7 +59,7 @@ pub fn check_join_block(block: &Block) -> Result<Bundle, JoinError> {
         return Err(JoinError::NoBlockValidation);
     }
     let is_genesis = block.header.as_ref().is_some_and(|header| header.number == 0);
-    // An existing channel with such a policy can be followed.
+    // Only new channels are rejected. A node may still join an existing channel that has a policy with an unknown rule.
     if is_genesis && let Some(policy) = bundle.policies().with_unknown_rule().next() {
         let policy = policy.path().to_owned();
         return Err(JoinError::UnknownRule { policy });

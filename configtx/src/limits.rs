@@ -7,7 +7,8 @@ use crate::outline::{
     has_mistyped_entry,
 };
 
-/// An organisation has about 120 elements if an update writes all of it, and 4 if the update only lists it.
+/// The maximum number of elements in an update. An organisation counts about 120 elements if the update writes the
+/// whole organisation, and 4 if the update only lists it.
 pub const UPDATE_ELEMENTS_MAX: usize = 100_000;
 /// Enough for one administrator of each of 1,000 organisations.
 pub const UPDATE_SIGNATURES_MAX: usize = 1000;

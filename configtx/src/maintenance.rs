@@ -78,7 +78,7 @@ pub enum MaintenanceError {
     )]
     ConsenterCount {
         expected: usize,
-        /// In the new config.
+        /// The number of consenters in the new config.
         found: usize,
     },
     /// A current consenter is missing from the new set.

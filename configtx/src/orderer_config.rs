@@ -63,7 +63,7 @@ pub struct BatchSize {
     pub max_message_count: u32,
     /// Maximum size of one message in bytes, including payload and signature.
     pub absolute_max_bytes: u32,
-    /// A block is cut before it grows above this.
+    /// A block is cut before its size exceeds this number of bytes.
     pub preferred_max_bytes: u32,
 }
 

@@ -8,7 +8,7 @@ use crate::identity::{MspLevel, MspManager, MspManagerError, msp_id};
 use crate::keys;
 use crate::structure::{GroupAt, StructureError};
 
-/// An organisation that runs orderers.
+/// An orderer organisation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OrdererOrg {
     /// Name of its group.
@@ -18,7 +18,7 @@ pub struct OrdererOrg {
     pub endpoints: Vec<String>,
 }
 
-/// An organisation whose clients and peers use the channel.
+/// An application organisation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApplicationOrg {
     /// Name of its group.

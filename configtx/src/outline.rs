@@ -1,6 +1,7 @@
 //! Decodes only the parts of a config or an update that the caller needs, so that memory does not depend on the sender.
 //!
-//! A *template* is a config tree. Groups, values and policies whose path it lacks are skipped without being decoded.
+//! A *template* is a config tree. Groups, values and policies whose paths are not in the template are skipped without
+//! being decoded.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
@@ -97,8 +98,8 @@ pub(crate) fn group_fields(group: &[u8]) -> impl Iterator<Item = Result<Field<'_
     fields_with_maps(group, &[GROUPS, VALUES, POLICIES])
 }
 
-/// Whether a serialized `common.ConfigUpdate` has a map entry with a wrong wire type. The decoder accepts such an entry, but it
-/// hides the following elements from a count without a schema.
+/// Returns true if a serialized `common.ConfigUpdate` has a map entry with the wrong wire type. The decoder accepts
+/// such an entry, but a schemaless element count would miss the elements that follow the entry.
 pub(crate) fn has_mistyped_entry(update: &[u8]) -> bool {
     update_fields(update)
         .flatten()

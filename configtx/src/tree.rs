@@ -54,7 +54,7 @@ pub struct Element {
 pub enum Content {
     /// Names of the group's direct members.
     Group(Members),
-    /// A serialized message; which one depends on the path.
+    /// A serialized message, whose type depends on the path.
     Value(Bytes),
     /// The policy message, if there is one.
     Policy(Option<Policy>),

@@ -1,7 +1,8 @@
 //! Certificates and revocation lists in a config that peers and other orderers cannot read.
 //!
-//! Go programs cannot process a config block that contains one ([`identity::go_reader`](crate::identity::go_reader)),
-//! so intake rejects it unless it is already in the current config.
+//! Go programs cannot process a config block that contains an unreadable certificate or list
+//! ([`identity::go_reader`](crate::identity::go_reader)). Intake therefore rejects these objects unless they are
+//! already in the current config.
 
 use crate::Bundle;
 use crate::consensus_metadata::{Consenters, consenters_of};

@@ -35,7 +35,7 @@ pub enum ReadError {
         source: io::Error,
     },
     /// The block was pruned, or the local chain starts after it.
-    #[error("block {block} is not on this node's disk, where the chain begins with block {first}")]
+    #[error("block {block} is not on this node's disk; the local chain begins with block {first}")]
     Pruned { block: BlockNumber, first: BlockNumber },
     /// The channel was removed while the reader was in use.
     #[error("channel {channel} was removed")]

@@ -32,7 +32,7 @@ pub enum BftOptionsError {
     #[error("BFT option RequestBatchMaxBytes is {found}, expected at least {BATCH_BYTES_MIN}")]
     BatchBytes { found: u64 },
     /// The effective limit, `AbsoluteMaxBytes`, is too small.
-    #[error("AbsoluteMaxBytes of BatchSize is {found}, a BFT channel needs at least {BATCH_BYTES_MIN}")]
+    #[error("AbsoluteMaxBytes of BatchSize is {found}, but a BFT channel needs at least {BATCH_BYTES_MIN}")]
     AbsoluteBytes { found: u32 },
     #[error("BFT option LeaderRotation is on, so DecisionsPerLeader must be greater than 0")]
     Rotation,
@@ -224,7 +224,7 @@ mod tests {
             result.map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(check(&options, size(10_240, 10_240)), Ok(()));
-        let small = "AbsoluteMaxBytes of BatchSize is 10239, a BFT channel needs at least 10240";
+        let small = "AbsoluteMaxBytes of BatchSize is 10239, but a BFT channel needs at least 10240";
         assert_eq!(check(&options, size(1, 10_239)), Err(small.to_owned()));
         let many = "BFT option MaxMessageCount of BatchSize (20000) must not be greater than AbsoluteMaxBytes of \
                     BatchSize (10240)";

@@ -40,7 +40,7 @@ pub enum ChainError {
         source: Box<CommitError>,
     },
     /// The first block of the chain is not block 0.
-    #[error("block {number} was given as the genesis block")]
+    #[error("block {number} was provided as the genesis block, but the genesis block must be block 0")]
     NotGenesis { number: BlockNumber },
     /// The block has no readable last config index.
     #[error("block {number}: {source}")]
@@ -49,7 +49,7 @@ pub enum ChainError {
         source: MetadataError,
     },
     /// The block's last config index is wrong. A node that starts from such a block would apply the wrong config.
-    #[error("block {number} names block {named} as the last config block, expected block {due}")]
+    #[error("block {number} specifies block {named} as the last config block, expected block {due}")]
     LastConfig {
         number: BlockNumber,
         named: BlockNumber,

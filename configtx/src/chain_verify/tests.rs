@@ -160,7 +160,7 @@ fn wrong_last_config_index_is_rejected() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "block 1 names block 0 as the last config block, expected block 1"
+        "block 1 specifies block 0 as the last config block, expected block 1"
     );
 }
 

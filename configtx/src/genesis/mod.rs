@@ -167,7 +167,7 @@ pub enum GenesisError {
     BftWithoutV3,
     /// An orderer organisation has no endpoints although capability `V3_0` requires them.
     #[error(
-        "/Channel/Orderer/{org}: organisation {org} has no orderer endpoints, channel capability V3_0 requires them"
+        "/Channel/Orderer/{org}: organisation {org} has no orderer endpoints, but channel capability V3_0 requires them"
     )]
     EndpointsMissing {
         /// Name of the organisation.

@@ -272,7 +272,7 @@ fn incomplete_profile_reports_missing_part() {
         ),
         (
             |p| p.orderer.organizations[0].endpoints.clear(),
-            "/Channel/Orderer/OrdererOrg: organisation OrdererOrg has no orderer endpoints, channel capability \
+            "/Channel/Orderer/OrdererOrg: organisation OrdererOrg has no orderer endpoints, but channel capability \
              V3_0 requires them",
         ),
         (

@@ -44,7 +44,7 @@ pub enum ChainError {
     #[error("certificate {subject} or its chain does not allow the needed extended key usage")]
     Usage { subject: String },
     /// The certificate has more than one chain, so its issuer is ambiguous.
-    #[error("certificate {subject} has {chains} chains, exactly one is needed")]
+    #[error("certificate {subject} has {chains} chains, but exactly one is required")]
     Ambiguous { subject: String, chains: usize },
     /// A CA has name constraints, and the leaf has a host name as its common name instead of as an alternative name.
     #[error("certificate {subject} has a host name as its common name, but its CA has name constraints")]

@@ -127,7 +127,8 @@ impl Identity {
         self.der() == other.der() && self.msp_id() == other.msp_id()
     }
 
-    /// Equal for identities that count as one signer: the same, or two valid encodings of one certificate.
+    /// Returns a key that is equal for identities that count as one signer: identical identities, or two valid
+    /// encodings of the same certificate.
     ///
     /// Anyone can re-encode the unsigned parts of a certificate without the issuer's key.
     pub(crate) fn signer_key(&self) -> (&str, &[u8]) {

@@ -205,7 +205,7 @@ fn within_mailboxes(address: &str, tree: &str) -> bool {
     }
 }
 
-/// The host of a URI; `None` when there is none or it is an address.
+/// Returns the host of a URI, or `None` if the URI has no host or the host is an IP address.
 fn uri_host(uri: &str) -> Option<&str> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;

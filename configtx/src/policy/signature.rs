@@ -78,7 +78,7 @@ impl SignaturePolicy {
         self.evaluate(&self.rule, identities, &mut used_up)
     }
 
-    /// Leaves `used_up` as it was when the rule fails.
+    /// Evaluates `rule`. If the rule fails, `used_up` is left unchanged.
     fn evaluate(&self, rule: &Rule, identities: &[AnyIdentity], used_up: &mut UsedIdentities) -> bool {
         match rule {
             Rule::SignedBy(index) => {

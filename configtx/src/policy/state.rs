@@ -28,8 +28,8 @@ pub enum Asks {
         open: Vec<String>,
     },
     SubPolicies {
-        /// The number of sub-policies that must be satisfied. `None` for an unknown rule, which is satisfied exactly
-        /// when no sub-policy is.
+        /// The number of sub-policies that must be satisfied. `None` for an unknown rule, which is satisfied only if
+        /// none of the sub-policies is satisfied.
         needed: Option<usize>,
         /// The number of sub-groups, including those without such a policy, which count as unsatisfied.
         sub_groups: usize,

@@ -30,7 +30,7 @@ use crate::{Bundle, outline};
 
 pub use error::{Denied, Set, UnmetPolicy, UpdateError};
 
-/// With this value in the old or the new config, empty mod policies are filled in.
+/// If the old or the new config contains this value, empty mod policies are filled in.
 const FILLS_MOD_POLICIES: &str = "/Channel/Orderer/Capabilities";
 const FILLED_MOD_POLICY: &str = "Admins";
 
@@ -434,7 +434,8 @@ fn flatten(set: Set, group: Option<&ConfigGroup>) -> Result<Tree, UpdateError> {
         .map_err(|source| UpdateError::Key { set, source })
 }
 
-/// Elements of the earliest channels have no mod policy, and could never be changed.
+/// Fills in empty mod policies. Elements of the earliest channels have no mod policy, and could otherwise never be
+/// changed.
 fn fill_mod_policies(group: &mut ConfigGroup) {
     let fill = |mod_policy: &mut String| {
         if mod_policy.is_empty() {

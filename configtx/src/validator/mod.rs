@@ -195,7 +195,8 @@ pub fn validate(current: &Bundle, block: &Block) -> Result<Bundle, CommitError> 
         });
     }
     let update = open_update(&read.last_update.take().ok_or(CommitError::NoUpdate)?)?;
-    // Not `read_and_apply`, which skips lost elements: they can be invalid, and one of them can fill empty mod policies.
+    // Do not use `read_and_apply` here, because it skips lost elements. A lost element can be invalid, or can cause
+    // empty mod policies to be filled in.
     check_same(&Update::read(update)?.apply(current)?.config, &read.config)?;
     let bundle = Bundle::from_config_block(read)?;
     bundle.check_supported()?;

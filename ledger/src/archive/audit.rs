@@ -1,4 +1,5 @@
-//! Compares an archive with the ledger's record: whether it is the right one, and whether it has all pruned blocks.
+//! Compares an archive with the ledger's record, to check that it is the expected archive and contains all pruned
+//! blocks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -98,9 +99,9 @@ impl ChannelArchive {
         self.compare(&chain, false)
     }
 
-    /// Lists the archive, and fails unless it belongs to the ledger. A ledger without an archive adopts it: a marker
-    /// named by `random` is written to the archive, and a record to the ledger. Gaps are not an error here, so that new
-    /// segments are still archived.
+    /// Lists the archive, and fails unless the archive belongs to the ledger. If the ledger has no archive yet, the
+    /// ledger adopts this archive: a marker whose name contains `random` is written to the archive, and a record is
+    /// written to the ledger. Gaps are not an error here, so that new segments are still archived.
     ///
     /// Returns the pruned blocks that this call assumes were never archived, because the ledger had no record.
     pub fn attach(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
@@ -128,8 +129,8 @@ impl ChannelArchive {
         Ok(assumed)
     }
 
-    /// Binds the ledger to the archive in its current state, and gives up the pruned blocks that it lacks. Returns
-    /// those blocks.
+    /// Binds the ledger to the archive in its current state, and marks the pruned blocks that the archive lacks as no
+    /// longer required. Returns those blocks.
     pub fn accept(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
         let missing = self.preview_acceptance(reader)?;
         let mut record = self.state().record_with_faults();
@@ -170,8 +171,9 @@ impl ChannelArchive {
         Err(AuditError::Incomplete { missing, reason })
     }
 
-    /// The last step before the archived `segment` is pruned: records its hashes, and checks that the archive is still the one that
-    /// was [attached](Self::attach). Its disk may have been unmounted since.
+    /// Prepares to prune the archived `segment`: records the segment's hashes, and checks that the
+    /// [attached](Self::attach) archive is still present. The archive's disk may have been unmounted since it was
+    /// attached.
     pub fn prepare_pruning(&self, reader: &BlockReader, segment: Segment) -> Result<(), ArchiveError> {
         let mut record = self.state().record.clone();
         let binding = record
@@ -179,7 +181,7 @@ impl ChannelArchive {
             .as_ref()
             .ok_or(ArchiveError::Missing(segment.first))?;
         self.bytes(&binding.marker, 0..1)?;
-        // An earlier attempt may have given the segment up, and then failed to prune it.
+        // An earlier attempt may have recorded the segment as a gap, and then failed to prune it.
         record.remove_gaps_from(segment.first);
         for boundary in [segment.first, segment.end] {
             record.add_hash(boundary, &hash_before(reader, boundary)?);

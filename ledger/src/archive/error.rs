@@ -33,7 +33,7 @@ pub enum ArchiveError {
     Read(#[from] ReadError),
     #[error("block {0} cannot be decoded")]
     NoBlock(BlockNumber),
-    #[error("block {0} of another orderer does not belong to this node's chain")]
+    #[error("block {0} received from another orderer does not belong to this node's chain")]
     OtherChain(BlockNumber),
 }
 

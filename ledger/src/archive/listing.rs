@@ -1,4 +1,4 @@
-//! Finds the objects of one chain among the names in an archive. Pure.
+//! Finds the objects of one chain among the names in an archive. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,7 +69,7 @@ impl Listing {
         pairs.all(|(span, next)| span.segment.end < next.segment.first || span.end() == next.start())
     }
 
-    /// The span that continues `span`, unless there are none or several.
+    /// Returns the span that continues `span`, if there is exactly one.
     pub(super) fn only_successor(&self, span: &Span) -> Option<Span> {
         let later = self.spans.range((span.end(), Boundary::default())..);
         let mut successors = later.take_while(|((start, _), _)| *start == span.end());

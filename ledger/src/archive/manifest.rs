@@ -149,7 +149,8 @@ impl Manifest {
     }
 }
 
-/// Named by its content: copies of a segment differ in their signatures, between nodes and after a repair.
+/// Derives the object's name from its content, because the signatures in a segment differ between nodes and after a
+/// repair.
 fn object_name(span: &Span, parts: &[Part]) -> String {
     let content = data_hash(parts.iter().map(|part| part.sha256.as_bytes()));
     let (content, revision) = (ShortHash::of(&content).0, revision_suffix(span.revision));

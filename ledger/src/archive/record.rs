@@ -1,5 +1,5 @@
-//! The file `archive.v1` in a channel's folder, which records the archive that has the pruned blocks, and the blocks
-//! that it need not have.
+//! The file `archive.v1` in a channel's folder. It records which archive holds the pruned blocks, and which blocks that
+//! archive is not required to hold.
 //!
 //! Every block before the ledger's first block is either in the archive or in a gap of this record. The record is
 //! missing only if an older version pruned the ledger.
@@ -26,7 +26,8 @@ const BYTES_MAX: u64 = 128 << 20;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Record {
     pub(super) archive: Option<Binding>,
-    /// Blocks that the archive need not have: from before a late join, pruned without it, or given up by an operator.
+    /// Blocks that the archive is not required to hold: blocks from before a late join, blocks pruned without being
+    /// archived, and blocks whose loss an operator accepted.
     pub(super) gaps: Vec<Range<u64>>,
     /// The first blocks of the objects that failed verification, so that a restart does not resume pruning.
     pub(super) failed: BTreeSet<u64>,

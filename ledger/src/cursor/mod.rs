@@ -69,7 +69,7 @@ impl Cursor {
         }
         let number = self.next;
         self.next = number.next();
-        // Not `>=`: a start beyond the stop never ends.
+        // Compare with `==` rather than `>=`, because a request that starts beyond its stop block never ends.
         if number == self.stop {
             self.ended = Some(SeekStatus::Success);
         }

@@ -118,8 +118,8 @@ pub(crate) fn clear(folder: &dyn Directory, name: &str) {
     let _ = folder.remove_file(name).or_else(|_| folder.remove_folder(name));
 }
 
-/// Replaces the file `name` atomically, by way of the file `temporary`. The new name is durable after the next
-/// [`sync_dir`](Directory::sync_dir), so that several files can share one.
+/// Replaces the file `name` atomically, using the file `temporary`. The new name is durable after the next
+/// [`sync_dir`](Directory::sync_dir), so that several files can share one sync.
 pub(crate) fn replace(
     folder: &dyn Directory,
     temporary: &str,

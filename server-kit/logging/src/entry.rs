@@ -73,8 +73,8 @@ impl Entry {
         self.names.logger(self.metadata.target())
     }
 
-    /// Returns the event's `function` field, which is set for messages that scripts match together with it, or else the
-    /// last segment of the module path.
+    /// Returns the event's `function` field, or the last segment of the module path if the field is not set. The field
+    /// is set for messages that scripts match together with their function name.
     pub(crate) fn place(&self) -> &str {
         if let Some(function) = &self.function {
             return function;

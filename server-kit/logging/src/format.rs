@@ -46,7 +46,8 @@ pub enum FormatError {
 }
 
 impl Format {
-    /// Parses `text`; empty means [`CONSOLE`]. Without `has_color`, colours of a format string are left out.
+    /// Parses `text`. An empty string selects [`CONSOLE`]. If `has_color` is false, the colours in a format string are
+    /// omitted.
     pub fn parse(text: &str, has_color: bool) -> Result<Self, FormatError> {
         Ok(Self(match text {
             "json" => Shape::Json,

@@ -75,7 +75,8 @@ fn forget_older_half<K>(kinds: &mut HashMap<K, Kind>) {
     kinds.retain(|_, kind| kind.interval_start > middle);
 }
 
-/// Limits messages about errors of clients, by channel and text, and in total, since clients choose both.
+/// Rate-limits log messages about client errors. One limit applies per channel and error text, and another applies to
+/// the total, because clients control both the channel and the text.
 #[derive(Debug)]
 pub struct ClientErrorLimiter {
     each: LogLimiter<(Excerpt, Excerpt)>,
@@ -93,7 +94,7 @@ impl Default for ClientErrorLimiter {
 }
 
 impl ClientErrorLimiter {
-    /// None if this message is suppressed, otherwise the [note](suppressed_note) to append to it.
+    /// Returns `None` if this message is suppressed, or else the [note](suppressed_note) to append to the message.
     pub fn admit(&self, channel: &str, text: &str) -> Option<String> {
         self.admit_at(channel, text, Instant::now())
     }

@@ -176,7 +176,7 @@ impl Width {
     }
 }
 
-/// Parses a number at the start of a text; none if it is too large.
+/// Parses a number at the start of `text`. Returns `None` if the number is too large.
 fn digits(text: &str) -> Option<(Option<usize>, &str)> {
     let rest = text.trim_start_matches(|c: char| c.is_ascii_digit());
     let digits = &text[..text.len() - rest.len()];

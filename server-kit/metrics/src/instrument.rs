@@ -17,7 +17,7 @@ impl Counter {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Sets a total that is counted elsewhere; smaller ones are ignored.
+    /// Sets a total that is counted elsewhere. A total below the current value is ignored.
     pub fn raise_to(&self, total: u64) {
         self.0.fetch_max(total, Ordering::Relaxed);
     }

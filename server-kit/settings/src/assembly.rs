@@ -23,7 +23,7 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    /// Reports a problem with the key at `path`; `what` names the key.
+    /// Reports a problem with the key at `path`. The message `what` must include the key's name.
     pub fn problem(&mut self, path: &str, what: impl Into<String>) {
         self.problems.push(Problem {
             origin: self.values.origin(path),
@@ -123,7 +123,7 @@ impl<'a> Assembly<'a> {
         let name = |key: &str| format!("{section}.{key}");
         let streams = name("StreamsPerConnection");
         let streams_per_connection = u32::try_from(self.values.number(&streams)).unwrap_or_else(|_| {
-            self.problem(&streams, format!("{streams} is above {}", u32::MAX));
+            self.problem(&streams, format!("{streams} must not exceed {}", u32::MAX));
             0
         });
         Limits {

@@ -238,7 +238,8 @@ fn below_a_second(nanos: u32) -> String {
     }
 }
 
-/// `.25` for 250 of `digits` = 3; empty for 0.
+/// Formats a fraction with `digits` decimal places, without trailing zeros: 250 with 3 digits becomes `.25`. Returns an
+/// empty string for 0.
 fn fraction(part: u64, digits: usize) -> String {
     if part == 0 {
         return String::new();

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
-    /// A name or address; empty: every interface.
+    /// A host name or address. An empty string means all interfaces.
     pub host: String,
-    /// TCP port; 0: chosen by the system.
+    /// The TCP port. With 0, the system chooses a port.
     pub port: u16,
 }
 

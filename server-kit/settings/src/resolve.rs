@@ -61,7 +61,7 @@ pub(crate) fn resolve(
 struct Resolver<'a> {
     table: &'static Table,
     folder: &'a Path,
-    /// By path in lower case.
+    /// The values set in the file, keyed by lower-case path.
     written: BTreeMap<String, RawValue>,
     /// The path and line of each unknown key, by the path in lower case.
     unknown: BTreeMap<String, (String, usize)>,
@@ -249,7 +249,8 @@ impl Resolver<'_> {
     }
 }
 
-/// Variables with quotes around their value. A shell removes them, Docker's env files do not.
+/// Returns the variables whose values are quoted. A shell removes such quotes, but Docker keeps them when it reads an
+/// env file.
 fn quoted_variables(table: &Table, environment: &Environment) -> Vec<String> {
     let is_text = |key: &&Key| matches!(key.kind, Kind::Text | Kind::Secret | Kind::Path(_));
     let variables = table.keys.iter().filter(is_text).map(|key| table.variable(key));

@@ -115,11 +115,11 @@ pub const fn or_zero(key: Key) -> Key {
 }
 
 impl Table {
-    /// Reads `text` and the variables of `environment`, which take precedence. `file` names it in messages, and relative
-    /// paths start from its folder.
+    /// Reads settings from `text` and from the variables of `environment`. The variables take precedence. `file` is the
+    /// file name shown in messages, and relative paths are resolved against its folder.
     ///
     /// # Errors
-    /// All problems together.
+    /// Returns all problems in a single error.
     pub fn read(
         &'static self,
         file: &Path,

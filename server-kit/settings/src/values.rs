@@ -54,7 +54,7 @@ impl Values {
         }
     }
 
-    /// The maps of a key of the kind records, by names in lower case; none if absent.
+    /// Returns the maps of a records key, with lower-case names. The slice is empty if the key is absent.
     pub fn records(&self, path: &str) -> &[BTreeMap<String, String>] {
         match self.value(path) {
             Some(Value::Records(records)) => records,
@@ -72,12 +72,12 @@ impl Values {
         texts.map(|(name, text)| (name.as_str(), text.as_str()))
     }
 
-    /// False if absent.
+    /// Returns the value of a flag, or false if the key is absent.
     pub fn flag(&self, path: &str) -> bool {
         matches!(self.value(path), Some(Value::Flag(true)))
     }
 
-    /// 0 if absent.
+    /// Returns the value of a numeric key, or 0 if the key is absent.
     pub fn number(&self, path: &str) -> u64 {
         match self.value(path) {
             Some(Value::Number(number)) => *number,
@@ -85,7 +85,7 @@ impl Values {
         }
     }
 
-    /// 0 if absent.
+    /// Returns the value of a duration key, or zero if the key is absent.
     pub fn duration(&self, path: &str) -> Duration {
         match self.value(path) {
             Some(Value::Duration(duration)) => *duration,
@@ -93,7 +93,7 @@ impl Values {
         }
     }
 
-    /// None if absent.
+    /// Returns the value of a duration key, or `None` if the key is absent.
     pub fn duration_if_set(&self, path: &str) -> Option<Duration> {
         match self.value(path) {
             Some(Value::Duration(duration)) => Some(*duration),
@@ -106,7 +106,7 @@ impl Values {
         !self.text(path).is_empty() || self.number(path) != 0
     }
 
-    /// 0 if absent.
+    /// Returns the value of a decimal key, or 0 if the key is absent.
     pub fn decimal(&self, path: &str) -> f64 {
         match self.value(path) {
             Some(Value::Decimal(number)) => *number,
@@ -138,7 +138,7 @@ impl Values {
         self.in_table_order().filter_map(set).collect()
     }
 
-    /// All keys with an effect, and the others if they are set.
+    /// Returns all keys that have an effect, plus any other keys that are set.
     pub fn effective(&self) -> Vec<Effective> {
         self.in_table_order()
             .filter(|resolved| resolved.key.effect == Effect::Full || resolved.differs())

@@ -5,8 +5,8 @@
 //! Task::scoped ──── panics ────────────┘
 //! ```
 //!
-//! A server awaits [`first_failure`] together with its stop signal. Permanent tasks also return during a normal shutdown, when
-//! the server no longer awaits it.
+//! A server awaits [`first_failure`] together with its stop signal. Permanent tasks also return during a normal
+//! shutdown, but by then the server is no longer waiting for a failure.
 //!
 //! A task that belongs to one channel of an orderer quarantines that channel instead, and does not use this crate.
 

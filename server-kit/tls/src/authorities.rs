@@ -6,8 +6,8 @@
 //! - a directly trusted certificate, which `openssl req -x509` creates for a node without a CA;
 //! - certificates of X.509 version 1, which `openssl x509 -req` creates without an extension file.
 //!
-//! `webpki` treats every trusted certificate as an issuer, even if it is not a CA. Such certificates are therefore
-//! withheld from it, so that their owners cannot issue further certificates.
+//! `webpki` treats every trusted certificate as an issuer, even if the certificate is not a CA. Non-CA certificates are
+//! therefore not passed to `webpki`, so that their owners cannot issue further certificates.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -147,7 +147,8 @@ fn store<'a, 'b: 'a>(certificates: impl Iterator<Item = &'a CertificateDer<'b>>)
     store
 }
 
-/// Whether a trusted certificate may issue others. `webpki` decides if it cannot be parsed.
+/// Returns true if a trusted certificate may issue others. If the certificate cannot be parsed, the decision is left to
+/// `webpki`.
 fn may_issue(certificate: &CertificateDer<'_>) -> bool {
     Certificate::from_der(certificate).map_or(true, |certificate| certificate.may_issue())
 }

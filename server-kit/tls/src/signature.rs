@@ -31,8 +31,8 @@ impl SignatureVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        // A TLS 1.2 scheme does not name the curve, so several may have to be tried. Only this function does that, but
-        // it rejects certificates older than version 3.
+        // A TLS 1.2 scheme does not specify the curve, so several curves may have to be tried. Only
+        // `verify_tls12_signature` tries them, but it rejects certificates older than version 3.
         verify_tls12_signature(message, certificate, signature, &self.0).or_else(|refusal| {
             self.verify_tls13(message, certificate, signature)
                 .map_err(|_| refusal)

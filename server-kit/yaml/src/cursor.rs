@@ -66,7 +66,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The value of exactly this key; none if it is missing or null.
+    /// Returns the value of this key, matched case-sensitively, or `None` if the value is missing or null.
     pub fn get(&self, key: &str) -> Result<Option<Self>, YamlError> {
         let entry = self.map()?.get(key);
         Ok(entry
@@ -74,10 +74,10 @@ impl<'a> Cursor<'a> {
             .filter(|cursor| !cursor.is_null()))
     }
 
-    /// The value of this key in any letter case; none if it is missing or null.
+    /// Returns the value of this key, matched case-insensitively, or `None` if the value is missing or null.
     ///
     /// # Errors
-    /// Also fails if the map has the key in two spellings.
+    /// Also fails if the map contains the key twice with different capitalization.
     pub fn get_any_case(&self, key: &str) -> Result<Option<Self>, YamlError> {
         let is_it = |entry: &&Entry| entry.key.eq_ignore_ascii_case(key);
         let mut found = self.map()?.entries.iter().filter(is_it);

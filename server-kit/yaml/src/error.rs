@@ -29,7 +29,7 @@ pub enum YamlFault {
     Syntax(String),
     #[error("duplicate key, first used on line {first_line}")]
     Duplicate { first_line: usize },
-    /// A key that is matched in any letter case, in two spellings.
+    /// A case-insensitive key occurs twice with different capitalization.
     #[error("duplicate key, first used as {other} on line {first_line}")]
     OtherSpelling { other: String, first_line: usize },
     #[error("a key should be text")]

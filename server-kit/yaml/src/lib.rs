@@ -107,7 +107,7 @@ impl Document {
         self.root.is_none()
     }
 
-    /// The root node; none if the file [is empty](Self::is_empty).
+    /// Returns the root node, or `None` if the file [is empty](Self::is_empty).
     pub fn root(&self) -> Option<Cursor<'_>> {
         self.root.as_ref().map(|root| Cursor::root(&self.file, root))
     }

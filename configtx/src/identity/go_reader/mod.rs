@@ -1,8 +1,8 @@
 //! Detects certificates that Ordain can parse but Go programs cannot.
 //!
-//! Peers and other orderers parse the certificates in a config with Go's x509 parser and cannot process a config block
-//! with one that it rejects, so such certificates must not enter a block. They are accepted in committed blocks.
-//! Source: `docs/spec/rules.md` §10.1.
+//! Peers and other orderers parse the certificates in a config with Go's x509 parser. They cannot process a config
+//! block that contains a certificate that this parser rejects, so these certificates must not enter a block. The
+//! certificates are still accepted in committed blocks. Source: `docs/spec/rules.md` §10.1.
 //!
 //! The rules are those of Go 1.17 to 1.26. The input has already been accepted by [`Certificate`], so string and key
 //! types are not checked. A few rare forms that Go accepts are rejected.

@@ -1,7 +1,7 @@
 //! Idemix MSPs and their anonymous identities (`docs/spec/rules.md` §10.4).
 //!
-//! The crate `idemix` does the cryptography. Without this crate's feature `idemix`, configs with such an MSP are accepted and
-//! none of its identities is.
+//! The `idemix` crate implements the cryptography. If the `idemix` feature is disabled, configs with an Idemix MSP are
+//! accepted, but all identities of that MSP are rejected.
 
 #[cfg(not(feature = "idemix"))]
 #[path = "disabled.rs"]

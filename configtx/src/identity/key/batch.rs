@@ -65,7 +65,8 @@ impl BatchVerifier {
         verify_unconfirmed(checks, self.confirm_by_tables(checks))
     }
 
-    /// False means that the library must verify the signature.
+    /// Verifies signatures with the cached tables. A false result means that the library must still verify the
+    /// signature.
     fn confirm_by_tables(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
         let key = |check: &SignatureCheck<'_>| {
             matches!(check.key.kind, Kind::Ecdsa(Curve::P256, _)).then(|| self.key(&check.key.raw))

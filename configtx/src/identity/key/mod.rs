@@ -231,7 +231,8 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// Cofactorless; accepts small-order and non-canonically encoded keys, refuses `s` at or above the order.
+/// Performs cofactorless verification. Accepts small-order and non-canonically encoded keys, and rejects an `s` at or
+/// above the group order.
 fn verify_ed25519(key: Option<&VerifyingKey>, message: &[u8], signature: &[u8]) -> bool {
     let (Some(key), Ok(signature)) = (key, Signature::from_slice(signature)) else {
         return false;

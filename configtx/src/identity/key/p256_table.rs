@@ -16,9 +16,9 @@ use crrl::p256::{Point, Scalar};
 
 /// The bits of a scalar, plus one for the carry of its highest digit.
 const SCALAR_BITS: usize = 257;
-/// 86 KiB for each key.
+/// The digit width of key tables. Each key's table takes 86 KiB.
 const KEY_DIGIT_BITS: usize = 6;
-/// 832 KiB, shared by all keys.
+/// The digit width of the base point table, which takes 832 KiB and is shared by all keys.
 const BASE_DIGIT_BITS: usize = 10;
 
 const _: () = assert!(
@@ -100,7 +100,8 @@ pub(super) struct Claim<'a> {
 }
 
 impl<'a> Claim<'a> {
-    /// `signature` is `r` and `s`, of 32 bytes each. None if one of them is zero, or not below the group's order.
+    /// `signature` consists of `r` and `s`, 32 bytes each. Returns `None` if either number is zero or is not below the
+    /// group order.
     pub(super) fn new(table: &'a Table, digest: &[u8], signature: &[u8]) -> Option<Self> {
         let (r, s) = signature.split_at(signature.len() / 2);
         let scalar = |number| Scalar::decode(&little_endian(number)).filter(|scalar| scalar.iszero() == 0);

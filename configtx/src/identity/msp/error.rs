@@ -133,7 +133,7 @@ pub enum BrokenRule {
     /// RSA, or Ed25519 below level 3.0.
     #[error("identities may not have a {0:?} key on this channel")]
     KeyAlgorithm(KeyAlgorithm),
-    /// CA = true.
+    /// The certificate is a CA certificate.
     #[error("a CA certificate cannot be an identity")]
     Authority,
     /// The certificate is itself a root.
@@ -145,10 +145,10 @@ pub enum BrokenRule {
         /// Subject of the issuer.
         issuer: String,
     },
-    /// In a revocation list of its issuer.
+    /// The certificate is listed in a revocation list of its issuer.
     #[error("revoked")]
     Revoked,
-    /// A revocation list without authority key identifier: every certificate may be revoked.
+    /// A revocation list has no authority key identifier, so any certificate might be revoked.
     #[error("a revocation list of the MSP has no authority key identifier")]
     UnnamedRevocationList,
     /// None of the MSP's organizational unit identifiers matches.
@@ -160,7 +160,7 @@ pub enum BrokenRule {
     /// A node OU names a CA other than the issuer.
     #[error("node OU {unit:?} belongs to another certifier")]
     NodeOuCertifier { unit: String },
-    /// Not exactly one node OU.
+    /// The certificate does not have exactly one node OU.
     #[error(
         "{found} of its OUs map to a role, expected exactly one (usually client, peer, admin or orderer, in lower case)"
     )]

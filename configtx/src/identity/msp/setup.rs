@@ -284,8 +284,8 @@ impl Inner {
         Ok(())
     }
 
-    /// With node OUs enabled, the right unit is sufficient. Otherwise, and below level 1.4.3, the certificate must be
-    /// valid.
+    /// If node OUs are enabled, the certificate must have the client or admin OU. If they are disabled, or the level is
+    /// below 1.4.3, the certificate must be valid.
     fn check_admin(&self, admin: &Arc<Certificate>) -> Result<(), MspError> {
         let status = self.compute_status(admin, None);
         let by_unit = self.node_ous.is_some();

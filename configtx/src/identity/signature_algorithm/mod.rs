@@ -100,7 +100,7 @@ impl Hash {
         }
     }
 
-    /// Accepts 1024-bit keys where the library does: the size of a CA's key is its channel's decision.
+    /// Accepts 1024-bit keys where the library supports them, because each channel chooses the key size of its CAs.
     fn pkcs1(self) -> &'static dyn VerificationAlgorithm {
         match self {
             Self::Sha256 => &aws::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY,

@@ -29,8 +29,9 @@ impl TlsAuthorities {
     ) -> Result<(), TlsCertificateError> {
         let certificate = Arc::new(Certificate::from_der(certificate)?);
         let mut pool = self.0.clone();
-        // Old X.509 versions do not state whether a certificate may issue others. A trusted root of such a version may.
-        // One sent by a peer may not, or the owner of any certificate could issue more.
+        // Old X.509 versions do not state whether a certificate may issue others. An old-version certificate may act as
+        // an issuer if it is a trusted root, but not if the peer sent it. Otherwise the owner of any certificate could
+        // issue further certificates.
         let issuers = intermediates.into_iter().filter_map(read);
         for issuer in issuers.filter(|issuer| issuer.is_authority()) {
             pool.add_intermediate(issuer);

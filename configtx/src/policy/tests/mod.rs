@@ -140,7 +140,7 @@ fn group(policies: &[(&str, ConfigPolicy)], groups: Vec<(&str, ConfigGroup)>) ->
     }
 }
 
-/// A channel with Application above two organisations; clients write, admins administer.
+/// Builds a channel whose Application group has two organisations. Clients are writers, and admins are administrators.
 fn channel() -> ConfigGroup {
     let org = |name| {
         (

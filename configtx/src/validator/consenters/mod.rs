@@ -1,7 +1,8 @@
 //! Verifies the consenter entries of a config against its MSPs (`docs/spec/rules.md` §8.6).
 //!
-//! Nodes use this at intake, and commands before they write or submit a config. It must never decide whether a block or a
-//! proposal is valid: other members accept those without it.
+//! Nodes run these checks at intake, and commands run them before writing or submitting a config. The checks must never
+//! decide whether a block or a proposal is valid, because other members accept blocks and proposals without running
+//! them.
 
 use std::time::SystemTime;
 
@@ -84,7 +85,7 @@ impl Problem {
 }
 
 impl Fault {
-    /// Whether both concern the same certificate in the same role.
+    /// Returns true if both faults concern the same certificate in the same role.
     fn is_same(&self, other: &Self) -> bool {
         let (one, two) = (&self.entry, &other.entry);
         match (&self.problem, &other.problem) {
@@ -98,7 +99,8 @@ impl Fault {
     }
 }
 
-/// The consenters of a Raft or BFT config; none for other types. Raft entries have no id, MSP id or identity.
+/// Returns the consenters of a Raft or BFT config, or an empty list for other consensus types. Raft entries have no ID,
+/// MSP ID or identity.
 pub fn entries(config: &Bundle) -> Vec<Consenter> {
     match consenters_of(config.orderer()) {
         Ok(Consenters::Bft(consenters)) => consenters,
@@ -197,7 +199,7 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<F
     }
 }
 
-/// An entry of `new` that shares its enrolment key with another entry, and did not in `old`.
+/// Returns an entry that shares its enrolment key with another entry in `new` but not in `old`.
 pub fn new_shared_key(old: &Bundle, new: &Bundle) -> Option<Fault> {
     only_new(&shared_keys(new), &shared_keys(old)).into_iter().next()
 }

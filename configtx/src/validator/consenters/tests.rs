@@ -7,7 +7,7 @@ use super::*;
 use crate::policy_rule::parse_policy;
 use crate::testing::channel;
 
-/// In 2027: the CAs of the vectors are valid, and their `tls-expired` is not.
+/// Returns a time in 2027, when the CAs of the test vectors are valid and the `tls-expired` certificate has expired.
 fn now() -> SystemTime {
     UNIX_EPOCH + Duration::from_hours(500_000)
 }

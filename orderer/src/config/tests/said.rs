@@ -163,7 +163,7 @@ fn relations_between_keys_are_checked() {
         ),
         (
             "General: {Limits: {StreamsPerConnection: 5000000000}}",
-            "StreamsPerConnection is above 4294967295",
+            "StreamsPerConnection must not exceed 4294967295",
         ),
     ] {
         let message = refusal(text);

@@ -19,7 +19,7 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// None unless systemd has enabled its watchdog for this process.
+    /// Returns `None` unless systemd has enabled its watchdog for this process.
     pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
         if variable("WATCHDOG_PID").is_some_and(|pid| pid != std::process::id().to_string()) {
             return None;

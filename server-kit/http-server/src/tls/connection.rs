@@ -45,7 +45,7 @@ pub struct Peer {
     /// The client's certificate chain in DER, empty if it presented none. Only some listeners verify it
     /// ([`ClientCertificates`](super::ClientCertificates)).
     pub certificates: Arc<[CertificateDer<'static>]>,
-    /// The TLS session; none without TLS.
+    /// The TLS session, or `None` for a plaintext connection.
     pub session: Option<TlsSession>,
     pub window: ReceiveWindow,
 }

@@ -34,7 +34,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long the OS may keep the ports of a process that was killed just before this one started.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const RELEASE_POLL: Duration = Duration::from_millis(50);
-/// Resource exhaustion persists, and would otherwise be logged twenty times per second.
+/// The minimum interval between logged accept errors. Resource exhaustion persists, and would otherwise be logged
+/// twenty times per second.
 const ACCEPT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
@@ -254,7 +255,7 @@ async fn shake_hands(
         Some(address) => (address.ip().to_string(), address.to_string()),
         None => ("unknown".to_owned(), "unknown".to_owned()),
     };
-    // Without this, a client that waits for each response would see 40 ms of extra latency.
+    // Without `TCP_NODELAY`, a client that waits for each response would see 40 ms of extra latency.
     let _ = stream.set_nodelay(true);
     match acceptor.accept(stream).await {
         Ok(mut connection) => {

@@ -1,7 +1,7 @@
 //! The certificates of this program with their keys, in memory.
 //!
 //! Other nodes may identify this process by its public key. In that case, a new key in the files takes effect only on
-//! restart or with [`OwnPair::switch_to`], so that it can be announced first.
+//! restart or with [`OwnPair::switch_to`], so that the new key can be announced first.
 
 use std::sync::Arc;
 

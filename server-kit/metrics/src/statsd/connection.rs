@@ -76,7 +76,7 @@ impl Connection {
 }
 
 impl Socket {
-    /// Whether the server has closed the connection. A write would succeed once more, and be lost.
+    /// Returns true if the server has closed the connection. One more write would succeed, but its data would be lost.
     fn is_lost(&self) -> bool {
         match self {
             Self::Udp(_) => false,
