@@ -111,7 +111,7 @@ impl StoppedLogs {
             .map_err(|error| error.to_string())
     }
 
-    /// The log of a consensus type; none if it has none.
+    /// Returns the log of a consensus type, or `None` if that type has no log.
     pub fn of(&self, kind: &str) -> Option<&dyn StoppedLog> {
         self.0.get(kind).map(|log| &**log)
     }

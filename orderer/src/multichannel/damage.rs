@@ -26,7 +26,7 @@ impl RepairSignal {
         self.0.1.notify_one();
     }
 
-    /// Waits until `end` at most. True if it was woken.
+    /// Waits for the signal or until `end`. Returns true if the signal was received.
     pub(super) fn wait_until(&self, end: Instant) -> bool {
         let mut is_woken = self.0.0.lock();
         if !*is_woken {

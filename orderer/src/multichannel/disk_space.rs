@@ -35,7 +35,7 @@ impl DiskSpace {
         WaitingForRoom(self.waiting.clone())
     }
 
-    /// Refuses intake for this reason, or allows it.
+    /// Sets the reason for rejecting envelopes. `None` allows intake again.
     pub fn set_low(&self, reason: Option<String>) {
         self.low.store(reason.map(Arc::new));
     }

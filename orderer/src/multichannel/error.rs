@@ -14,7 +14,7 @@ use super::cluster_services::NoClusterIdentity;
 use crate::cause::{BoxedError, Cause, cause};
 use crate::cluster::onboarding::FetchError;
 
-/// Why a channel was not joined. The admin API gives each its HTTP status.
+/// The reason a channel was not joined. The admin API maps each variant to an HTTP status.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum JoinError {
     /// The block is not a valid join block.
@@ -51,7 +51,7 @@ impl JoinError {
     }
 }
 
-/// Why a config update was not accepted. The admin API gives each its HTTP status.
+/// The reason a config update was not accepted. The admin API maps each variant to an HTTP status.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum UpdateError {
     /// The input is not an envelope.

@@ -20,7 +20,7 @@ pub enum Health {
     /// Stopped on purpose, with everything written.
     Stopped,
     Removing,
-    /// Its removal failed; another request, or the next start, finishes it.
+    /// The channel's removal failed. Another removal request or the next start completes the removal.
     HalfRemoved(String),
     /// Failed until the process restarts. Readable blocks are still served.
     Quarantined(String),

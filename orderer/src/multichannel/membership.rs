@@ -125,7 +125,7 @@ impl NodeContext {
         members.len() > 1 || matches!(self.role(config), Ok(ConfiguredRole::Follower))
     }
 
-    /// The consenters in `config`, in its order; none for a consensus type without members.
+    /// Returns the consenters in the order listed in `config`, or `None` if the consensus type has no members.
     pub fn members(&self, config: &Bundle) -> Result<Option<Vec<Member>>, RoleError> {
         self.consenters
             .members(config, &ConsenterMetadata::default())
@@ -152,7 +152,7 @@ impl NodeContext {
         };
         let reason = match self.role(config) {
             Ok(ConfiguredRole::Consenter(index)) if self.has_other_tls_index(config, index) => {
-                "the enrolment certificate of this node is in the entry of another consenter".to_owned()
+                "this node's enrolment certificate is listed in another consenter's entry".to_owned()
             }
             Ok(role) if role.orders() => {
                 warn_of_missing_capability(config);
@@ -167,14 +167,15 @@ impl NodeContext {
         }))
     }
 
-    /// Whether the entry with this node's TLS key is not the one at `index`.
+    /// Returns true if this node's TLS key is in a consenter entry other than the one at `index`.
     fn has_other_tls_index(&self, config: &Bundle, index: usize) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
         matches!(self.cluster.own_place(&members), Ok(Some(by_tls)) if by_tls != index)
     }
 }
 
-/// Fabric also accepts such a change. Its binaries verify each block under the preceding config.
+/// Warns when a change to BFT lacks the `V3_0` capability. Fabric also accepts this change, but its binaries verify
+/// each block under the preceding config.
 fn warn_of_missing_capability(next: &Bundle) {
     if Requirements::for_config(next).signature_quorum && !next.capabilities().v3() {
         tracing::warn!(
@@ -192,7 +193,7 @@ fn warn_of_missing_capability(next: &Bundle) {
 /// a snapshot (`docs/spec/wire.md` §12).
 const LOOK_BACK_MAX: usize = 16;
 
-/// The newest consenter metadata up to block `number`; none if a block cannot be read.
+/// Returns the latest consenter metadata up to block `number`, or `None` if a block cannot be read.
 fn newest_metadata(reader: &BlockReader, number: BlockNumber) -> Option<ConsenterMetadata> {
     let numbers = (1..=number.0).rev().map(BlockNumber).take(LOOK_BACK_MAX);
     for number in numbers {

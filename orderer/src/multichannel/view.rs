@@ -128,7 +128,7 @@ impl View {
         self.last_block.lock().elapsed()
     }
 
-    /// Hash of the newest block's header; none if it cannot be read. May read the disk.
+    /// Returns the hash of the latest block header, or `None` if the block cannot be read. May perform disk I/O.
     pub fn newest_hash(&self) -> Option<Hash> {
         let number = self.reader.height().tip()?;
         let known = *self.newest_hash.lock();

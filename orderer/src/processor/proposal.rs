@@ -71,7 +71,7 @@ impl Rules {
         self.check_channel(&opened)?;
         // A later view may have to finish this proposal after the signer's certificate has expired.
         self.check_signed(&opened, SystemTime::UNIX_EPOCH)?;
-        // The proposed config is decoded last, and only if it has no member that the computed one lacks.
+        // Decode the proposed config last, and only if every member in it also exists in the computed config.
         let update = outline::last_update(opened.data.clone()).map_err(ConfigBlockError::from)?;
         let update = super::open(update.ok_or(ProcessError::NoLastUpdate)?.encode_to_vec().into())?;
         let config = AdmittedUpdate::new(update, Arc::clone(self)).config(proposer)?;

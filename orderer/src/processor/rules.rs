@@ -26,7 +26,8 @@ pub struct Rules {
     pub(super) orderer_writers: Writers,
     /// Cache of verified entries, for channels whose consenters verify each other's proposals.
     pub(super) verified: VerifiedEntries,
-    /// Off for repair (`General.Authentication.NoExpirationChecks`), and without the capability that introduced it.
+    /// Whether certificate expiry is checked. False if `General.Authentication.NoExpirationChecks` is set for recovery,
+    /// or if the channel lacks the required capability.
     checks_expiry: bool,
 }
 
@@ -148,7 +149,7 @@ impl Rules {
         }
     }
 
-    /// The filters that need no signature; returns the signer.
+    /// Runs the filters that do not need signature verification, and returns the signer.
     fn filter(&self, opened: &Opened, now: SystemTime) -> Result<AnyIdentity, ProcessError> {
         empty::check(&opened.payload)?;
         let limits = &self.bundle.orderer().batch_size;

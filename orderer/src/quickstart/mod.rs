@@ -17,7 +17,7 @@ use crate::server::shutdown;
 // A node must have time to shut down gracefully before it is killed.
 const _: () = assert!(shutdown::TIME_MAX.as_secs() < STOP_TIMEOUT.as_secs());
 
-/// Runs the network until it is interrupted, or until the load is over with `--exit`.
+/// Runs the network until it is interrupted. With `--exit`, stops when the load has finished.
 pub fn run(arguments: &Arguments) -> ExitCode {
     devnet::quickstart::run(arguments, read_ports)
 }

@@ -55,7 +55,7 @@ pub struct Node {
     /// Sends metrics to a statsd server, if that is enabled.
     statsd: Option<JoinHandle<()>>,
     tasks: Tasks,
-    /// Set to the reason once only a restart can repair the raft log.
+    /// Set to the failure reason when the raft log can only be repaired by a restart.
     raft_log_needs_restart: Arc<OnceLock<String>>,
     /// Chains stay idle until this is true.
     serving: watch::Sender<bool>,
@@ -204,7 +204,7 @@ impl Node {
         self.grpc.address
     }
 
-    /// Set to the reason once only a restart can repair the raft log.
+    /// Returns a cell that is set to the failure reason when the raft log can only be repaired by a restart.
     pub fn raft_log_needs_restart(&self) -> Arc<OnceLock<String>> {
         Arc::clone(&self.raft_log_needs_restart)
     }
@@ -248,7 +248,7 @@ impl Node {
             statsd,
             ..
         } = self;
-        // Before anything else stops, so that load balancers use other nodes from now on.
+        // Report `NOT_SERVING` before stopping anything else, so that load balancers switch to other nodes.
         set_health(&health, ServingStatus::NotServing, orderers.is_none()).await;
         let listeners = [Some(grpc), orderers, Some(admin)].into_iter().flatten();
         let servers = listeners.map(|listening| listening.serving).collect();

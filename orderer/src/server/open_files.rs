@@ -2,8 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the soft limit of open files to the hard one. Each channel has up to two open, and the usual limit of 1024 is
-/// for programs with `select`.
+/// Raises the soft limit on open files to the hard limit. Each channel keeps up to two files open, and the usual limit
+/// of 1024 exists only for programs that use `select`.
 ///
 /// Returns the resulting limit, if there is one.
 pub fn raise_bound() -> Option<u64> {

@@ -30,7 +30,7 @@ pub(super) struct Listener {
     pub(super) name: &'static str,
     pub(super) address: SocketAddr,
     pub(super) acceptor: Acceptor,
-    /// A task for each connection; none if they are not counted.
+    /// Tracks one task per connection, or `None` if connections are not counted.
     pub(super) connections: Option<TaskTracker>,
 }
 
@@ -126,7 +126,7 @@ fn log_reload<E: std::fmt::Display>(component: &str, outcome: Result<(), E>) {
     match outcome {
         Ok(()) => tracing::info!(target: LOGGER, "TLS files of {component} were reloaded"),
         Err(error) => {
-            tracing::error!(target: LOGGER, "TLS files of {component} are kept as they were: {error}");
+            tracing::error!(target: LOGGER, "TLS files of {component} were not reloaded and the old files remain in use: {error}");
         }
     }
 }

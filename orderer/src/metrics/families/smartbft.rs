@@ -171,7 +171,7 @@ impl SmartBft {
             ),
             log_files: registry.gauges(
                 "consensus.smartbft.wal_count_of_files",
-                "Files of the consenters' log, which all channels share.",
+                "Number of files in the consensus log, which all channels share.",
                 CHANNEL,
             ),
         }

@@ -79,7 +79,7 @@ enum QueuedBlock {
     /// Created by this channel's chain.
     Ordered {
         block: Block,
-        /// None for a block that has its metadata and the signatures of its consenters.
+        /// The consenter metadata, or `None` if the block already has its metadata and consenter signatures.
         metadata: Option<ConsenterMetadata>,
         is_config: bool,
     },
@@ -175,7 +175,7 @@ impl BlockWriter {
 }
 
 impl Drop for BlockWriter {
-    /// A writer that waits for space on the disk would keep its ledger open for a result that is not needed.
+    /// Stops waiting for disk space. A waiting writer would keep the ledger open for a result that is no longer needed.
     fn drop(&mut self) {
         let mut state = self.queue.state.lock();
         if state.is_scheduled {

@@ -30,7 +30,7 @@ pub(in crate::multichannel) struct StoreWriter {
     /// Receives the new rules when a config block becomes durable.
     view: Arc<View>,
     last_config: BlockNumber,
-    /// Rules of the block `last_config`, which may not be durable yet; none before the first block.
+    /// The rules from block `last_config`, which may not be durable yet. `None` before the first block.
     newest: Option<Arc<Rules>>,
     /// Blocks that wait for the HSM. They come after those in `waiting`.
     unsigned: Vec<(BlockNumber, PreparedBlock<Draft>)>,
@@ -54,7 +54,8 @@ enum Draft {
 }
 
 impl StoreWriter {
-    /// Continues `store`, whose newest config is that of the block `last_config`; none for an empty ledger.
+    /// Creates a writer that appends to `store`. `last_config` is the number of the latest config block, or `None` for
+    /// an empty ledger.
     pub(in crate::multichannel) fn new(
         store: BlockStore,
         last_config: Option<BlockNumber>,
@@ -221,7 +222,7 @@ impl StoreWriter {
         }
     }
 
-    /// Makes `bundle`, of block `number`, the newest config.
+    /// Sets `bundle`, the config in block `number`, as the latest config.
     fn advance(&mut self, number: BlockNumber, bundle: Arc<Bundle>) -> Result<Arc<Rules>, WriteError> {
         let rules = Rules::new(bundle, self.node.no_expiration_checks);
         let rules = Arc::new(rules.map_err(|error| write_error(number, &error))?);

@@ -65,9 +65,9 @@ impl std::fmt::Debug for ChainSupport {
 }
 
 impl ChainSupport {
-    /// Opens a channel and starts its chain or follower. Its ledger has at least the genesis block, or the channel is
-    /// being joined with a later one. Must be called within a `tokio` runtime. A channel that cannot be opened is
-    /// quarantined.
+    /// Opens a channel and starts its chain or follower. The ledger must contain the genesis block, unless the channel
+    /// is being joined with a later block. A channel that cannot be opened is quarantined. Must be called within a
+    /// `tokio` runtime.
     pub(super) fn open(
         channel: ChannelId,
         store: BlockStore,

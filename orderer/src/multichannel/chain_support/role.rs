@@ -85,7 +85,7 @@ struct FollowReason {
     reason: Option<String>,
 }
 
-/// Starts the role that the config gives this node, and its successors for as long as the channel is open.
+/// Starts the role that the config assigns to this node, and starts each subsequent role while the channel is open.
 pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
     let supervisor = RoleSupervisor {
         support: Arc::clone(support),
@@ -209,7 +209,7 @@ impl RoleSupervisor {
         }
     }
 
-    /// The id that the newest block gives this node.
+    /// Returns this node's consenter id as of the latest block.
     fn configured_id(&self) -> Option<ConsenterId> {
         let (node, rules, reader) = (&self.support.node, self.ledger.rules(), self.ledger.reader());
         let ConfiguredRole::Consenter(index) = node.role(rules.bundle()).ok()? else {
@@ -310,8 +310,9 @@ impl RoleSupervisor {
             let (subject, msp_id) = (identity.certificate().subject(), identity.msp_id());
             tracing::error!(
                 target: LOGGER,
-                "channel {}: peers and clients will reject the blocks that this node signs as {subject} of {msp_id}: \
-                 {error}. Are General.LocalMSPID and LocalMSPDir those of an orderer organisation of the channel?",
+                "channel {}: peers and clients will reject the blocks that this node signs as {subject} of \
+                 {msp_id}: {error}. Check that General.LocalMSPID and LocalMSPDir belong to an orderer \
+                 organisation of the channel",
                 self.support.channel
             );
         }

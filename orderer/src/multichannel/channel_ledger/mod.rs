@@ -39,8 +39,8 @@ pub struct ChannelLedger {
 }
 
 impl ChannelLedger {
-    /// Opens the channel in `store`. While the store is empty, `join`, the config of the join block, is the current
-    /// config.
+    /// Opens the channel in `store`. `join` is the config of the join block, and serves as the current config while the
+    /// store is empty.
     pub fn open(
         channel: ChannelId,
         store: BlockStore,

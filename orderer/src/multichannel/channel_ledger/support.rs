@@ -50,7 +50,7 @@ impl ChannelLedger {
             let kept = self.reader().get(number);
             let kept = kept.map_err(|error| refused(error.to_string()))?;
             *kept
-                .ok_or_else(|| refused("it is not durable yet".to_owned()))?
+                .ok_or_else(|| refused("the block is not durable yet".to_owned()))?
                 .hash()
         };
         let decided = block::header_hash(header);
@@ -83,8 +83,9 @@ impl Revalidate for ChannelLedger {
         self.rules().bundle().sequence()
     }
 
-    /// Does not verify the signature again: it was verified at intake, and no config changes that result. So a full
-    /// mailbox costs a few milliseconds after a config block, and not a second.
+    /// Revalidates an envelope without verifying its signature again. The signature was verified at intake, and a
+    /// config change cannot alter that result. Revalidating a full mailbox therefore takes a few milliseconds instead
+    /// of a second.
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
         let checked = processor::open(envelope.entry().clone())
             .and_then(|opened| self.rules().prepare(opened, SystemTime::now()));

@@ -65,7 +65,7 @@ impl Batch {
     }
 }
 
-/// Whether each signature is good, in the order of the candidates of all batches.
+/// Returns whether each candidate's signature is valid, in order across all batches.
 fn verify(signatures: &BatchVerifier, batches: &[Batch]) -> Vec<bool> {
     // After a bad signature, verify streams separately.
     let together = if batches.iter().any(Batch::has_recent_bad_signatures) {

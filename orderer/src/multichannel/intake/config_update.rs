@@ -73,7 +73,8 @@ impl Manager {
         }
         let (chain, submission) = self.checked_update(&channel, opened).await?;
         let enqueued = chain.enqueue(submission).await;
-        // The result shows in the blocks, as for a client that broadcasts at level `accepted`.
+        // The outcome is visible only in the blocks, as it is for a Broadcast client that uses the `accepted`
+        // acknowledgement level.
         drop(enqueued.map_err(|error| {
             let status = Status::ServiceUnavailable.as_str_name();
             refused(channel.id(), format!("{status}: rejected by Configure: {error}"))
@@ -81,7 +82,8 @@ impl Manager {
         Ok(channel)
     }
 
-    /// Checks an update; tries again while the chain does not know which members are alive, as after a start.
+    /// Validates an update. Retries while the chain does not know which members are alive, for example right after
+    /// startup.
     async fn checked_update(
         self: &Arc<Self>,
         channel: &Arc<ChainSupport>,

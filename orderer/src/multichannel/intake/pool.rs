@@ -34,7 +34,7 @@ pub enum CheckError {
     #[error("internal error while checking: {0}")]
     Panicked(String),
     /// The checker returned no result, which is a bug.
-    #[error("the envelope has no verdict")]
+    #[error("internal error: validation returned no result for the envelope")]
     NoVerdict,
     /// The pool's threads have exited.
     #[error("the checking threads have stopped")]
@@ -123,8 +123,8 @@ impl Intake {
         pending
     }
 
-    /// Checks the only envelope of a stream and hands it to its chain, both on one thread of the pool. It is ordered even
-    /// if the client disconnects meanwhile.
+    /// Validates the only envelope of a stream and enqueues it, both on the same pool thread. The envelope is ordered
+    /// even if the client disconnects in the meantime.
     pub async fn submit(
         self: &Arc<Self>,
         envelope: Bytes,

@@ -24,7 +24,7 @@ use crate::multichannel::membership::ConfiguredRole;
 #[derive(Debug)]
 pub struct JoinedChannel {
     pub channel: Arc<ChainSupport>,
-    /// This node's role by the join block.
+    /// This node's role according to the join block.
     pub role: ConfiguredRole,
     /// True if the node started by fetching the blocks up to the join block. It may have progressed since.
     pub follows_first: bool,
@@ -91,7 +91,7 @@ impl Manager {
 
     fn join_blocking(&self, join: &CheckedJoin) -> Result<JoinedChannel, JoinError> {
         let name = &join.channel;
-        // A ledger that was copied there while the node runs must not be removed.
+        // Do not remove a ledger that was copied into the data folder while the node was running.
         let existed = self.ledgers.channels().contains(name);
         let bytes = Bytes::from(join.block.encode_to_vec());
         self.joins.save(name, &bytes).map_err(JoinError::internal)?;

@@ -32,7 +32,7 @@ impl Manager {
             return Err(RemoveError::Pending);
         }
         let manager = Arc::clone(self);
-        // On a task of its own, so that a client that disconnects does not cancel it.
+        // Run the removal in its own task, so that a client disconnect does not cancel it.
         let removing = tokio::spawn(async move {
             let removed = manager.remove_whole(&channel).await;
             manager.removing.lock().remove(&channel);
@@ -98,7 +98,7 @@ impl Manager {
     }
 }
 
-/// Identifies the chain in this ledger; none if too many of its first blocks cannot be read.
+/// Identifies the chain in this ledger. Returns `None` if too many of its first blocks are unreadable.
 fn removed_chain(view: &View) -> Option<RemovedChain> {
     Some(RemovedChain {
         genesis: hash_of(view.reader(), BlockNumber::GENESIS).ok()??,

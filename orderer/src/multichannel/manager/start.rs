@@ -32,7 +32,7 @@ pub enum OpenError {
     /// A ledger folder or the ledger index cannot be opened.
     #[error(transparent)]
     Ledgers(#[from] FactoryError),
-    /// The folder of the join files.
+    /// The folder containing the join files cannot be used.
     #[error("cannot use the join files in {location}: {source}")]
     Joins {
         /// The data folder.
@@ -120,7 +120,7 @@ impl Manager {
         self.keep_all(&opened.into_inner());
     }
 
-    /// Opens one channel; none if its ledger is empty.
+    /// Opens one channel. Returns `None` if its ledger is empty.
     fn open_one(&self, one: StoredChannel) -> Option<Arc<ChainSupport>> {
         let channel = one.channel().clone();
         let opened = catch_panic(|| match one {

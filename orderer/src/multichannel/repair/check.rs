@@ -54,7 +54,7 @@ impl BlockCheck {
         }
     }
 
-    /// When the next step is due; none if nothing is read at all.
+    /// Returns when the next step is due, or `None` if the scan is disabled.
     pub(super) fn due(&self) -> Option<Instant> {
         (self.rate > 0).then_some(self.due)
     }

@@ -57,7 +57,7 @@ impl GapFetch<'_> {
     }
 }
 
-/// A verified block for the repair, and where its outcome goes.
+/// A verified block for the repair, and the sender for the result of writing it.
 type FetchedBlock = (SealedBlock, oneshot::Sender<Result<(), RepairError>>);
 
 /// Hands the blocks of a gap to the thread that repairs.
@@ -99,7 +99,7 @@ fn config_at(
     mut number: BlockNumber,
 ) -> Result<(BlockNumber, Arc<Bundle>), RepairError> {
     if number < reader.first() {
-        // All config blocks are kept, so the last kept block names the same one.
+        // Pruning keeps all config blocks, so the last kept block refers to the same config block as `number` does.
         number = reader
             .kept()
             .into_iter()

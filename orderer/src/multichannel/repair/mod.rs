@@ -86,7 +86,7 @@ impl RepairTask {
         }
     }
 
-    /// False if something could not be repaired.
+    /// Repairs all channels. Returns false if any block could not be repaired.
     fn repair_all(&self) -> bool {
         let channels = self.manager.upgrade().map(|manager| manager.channels());
         let damaged = channels.iter().flat_map(|channels| channels.values());
@@ -109,7 +109,7 @@ struct ChannelRepair {
 }
 
 impl ChannelRepair {
-    /// None if the channel has no damaged block.
+    /// Returns `None` if the channel has no corrupt block.
     fn of(channel: &ChainSupport, runtime: &Handle) -> Option<Self> {
         let view = channel.view()?;
         view.damage().next_except(&BTreeSet::new())?;
@@ -154,7 +154,7 @@ impl ChannelRepair {
         Ok((first, end))
     }
 
-    /// Replaces one of the single blocks of a pruned chain.
+    /// Replaces one of the individual blocks that pruning has retained.
     fn repair_kept(&self, number: BlockNumber) -> Result<(), RepairError> {
         let replace = |block: &SealedBlock| Ok(self.ledger()?.replace_kept(block)?);
         let gap = Gap {
@@ -248,7 +248,7 @@ fn repair_each(
             Err(error) => {
                 tried.insert(number);
                 if known != Some(error.to_string()) {
-                    tracing::error!(target: LOGGER, "channel {channel}: {reason}; it cannot be replaced: {error}");
+                    tracing::error!(target: LOGGER, "channel {channel}: {reason}; the block cannot be replaced: {error}");
                 }
                 failure = Some((number, error));
                 if began.elapsed() >= time_max {

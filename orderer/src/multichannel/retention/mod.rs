@@ -57,7 +57,7 @@ pub struct Retention {
     /// `None` keeps all blocks.
     window: Option<Window>,
     archive: Option<Arc<Archive>>,
-    /// Held during a turn of a channel, so that one segment is in memory.
+    /// Held during a channel's turn, so that only one segment is in memory at a time.
     work: Mutex<()>,
     /// When the background thread began its current work.
     busy_since: Mutex<Option<Instant>>,
@@ -87,7 +87,7 @@ impl Retention {
         let time = self.busy_since.lock().map(|since| since.elapsed())?;
         (time > HANG_THRESHOLD).then(|| {
             format!(
-                "archiving and pruning have hung for {} minutes",
+                "archiving and pruning have been stalled for {} minutes",
                 time.as_secs() / 60
             )
         })
@@ -100,7 +100,7 @@ pub struct RetentionInfo {
     /// All blocks from this one on are on the disk.
     pub first: BlockNumber,
     pub window: Option<Window>,
-    /// None without an archive.
+    /// The range of archived blocks, or `None` if there is no archive.
     pub archived: Option<Range<BlockNumber>>,
     /// Pruned blocks that the archive must have, but that are missing or unreadable.
     pub missing: BlockRanges,
@@ -200,7 +200,7 @@ impl ChannelRetention {
             .restore_failure
             .as_ref()
             .filter(|_| matches!(error, AuditError::Incomplete { .. }));
-        let failure = failure.map(|failure| format!("; they are not restored: {}", failure.error));
+        let failure = failure.map(|failure| format!("; the blocks could not be restored: {}", failure.error));
         Some(format!(
             "{error}{}{NEXT}{}",
             failure.unwrap_or_default(),
@@ -277,7 +277,8 @@ impl ChannelRetention {
         })
     }
 
-    /// Later listings are left to the turns: a concurrent one could miss the segment that is being pruned.
+    /// Lists the archive if it has not been listed yet. Later listings happen only during turns, because a concurrent
+    /// listing could miss the segment that is being pruned.
     fn list_once(&self, archive: &ChannelArchive) -> Result<(), ArchiveError> {
         if !archive.is_listed() {
             let _listing = self.listing.lock();

@@ -25,7 +25,7 @@ pub(super) struct Consenter {
     pub(super) answers: bool,
 }
 
-/// How many of the oldest `files` are outside of the window. The newest one never is.
+/// Returns how many of the oldest `files` are outside the window. The newest file is always inside the window.
 pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
     let Some((newest, closed)) = files.split_last() else {
         return 0;

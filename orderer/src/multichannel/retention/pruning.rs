@@ -1,4 +1,4 @@
-//! One turn of archiving and pruning a channel, for the node's own task or for an operator.
+//! Runs one turn of archiving and pruning for a channel, either from the background task or at an operator's request.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -105,7 +105,7 @@ pub struct Pruning {
 
 impl Pruning {
     /// # Errors
-    /// The channel's ledger is not open for writing.
+    /// Returns an error if the channel's ledger is not open for writing.
     pub fn of(channel: &ChainSupport, runtime: Handle) -> Result<Self, PruneError> {
         let ledger = channel.ledger().ok_or(PruneError::Stopped)?;
         let (node, config) = (channel.node(), ledger.config());
@@ -174,7 +174,8 @@ impl Pruning {
             return Ok(PruneReport::default());
         }
         self.begin_turn(request)?;
-        // Pruning comes first since it frees the disk; it archives the oldest segments on its way.
+        // Prune first, because pruning frees disk space. Pruning also archives the oldest segments before deleting
+        // them.
         let pruned = window.map(|window| self.prune(window, request)).transpose();
         let has_more = self.archive_closed()? | self.restore_lost();
         let mut report = match pruned {
@@ -240,8 +241,8 @@ impl Pruning {
         Ok(report)
     }
 
-    /// How many of the oldest `files` are outside of the window, and have no block that a BFT member needs to recognise duplicates.
-    /// A follower keeps those too, since it may become a member.
+    /// Returns how many of the oldest `files` are outside the window and contain no block that a BFT member needs for
+    /// duplicate detection. A follower also keeps those blocks, because it may become a member.
     fn due(&self, files: &[SegmentFile], window: Window) -> Result<usize, PruneError> {
         let outside = plan::outside(files, window);
         if outside == 0 || !Requirements::for_config(self.view.rules().bundle()).rejects_duplicates {
@@ -293,7 +294,7 @@ impl Pruning {
         pruned
     }
 
-    /// Verifies the object of `segment`, or writes it if there is no intact one.
+    /// Verifies the archived object of `segment`, or writes the object if it is missing or corrupt.
     fn secure_in_archive(&self, archive: &ChannelArchive, segment: Segment) -> Result<(), ArchiveError> {
         let reader = self.view.reader();
         match archive.confirm(segment) {

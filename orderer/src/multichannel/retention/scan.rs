@@ -16,13 +16,15 @@ use crate::multichannel::Manager;
 const STEP_BYTES: u64 = 256 << 10;
 /// An object counts as at least this large, which limits the rate of requests.
 const OBJECT_BYTES_MIN: u64 = 16 << 10;
-/// The delay between two rounds begins short, since the faults of a new setup show early, and doubles after each round.
+/// Initial delay between scan rounds, which doubles after each round. It is short because faults in a new setup tend to
+/// appear early.
 const ROUND_DELAY_FIRST: Duration = Duration::from_secs(15);
 const ROUND_DELAY_MAX: Duration = Duration::from_hours(24);
 /// Keeps an outage from marking one object after another as unreadable.
 const OUTAGE_DELAY: Duration = Duration::from_mins(1);
 
-/// No position survives a restart, so the order is random: a node that restarts often still covers the whole archive.
+/// Scans the archive in random order. The position is not persisted, so the random order ensures that a node that
+/// restarts often still covers the whole archive.
 pub(super) struct ArchiveScan {
     /// Bytes per second; 0 turns the scan off.
     rate: u64,
@@ -83,7 +85,8 @@ impl ArchiveScan {
     }
 }
 
-/// Does not keep the channel open, which may be removed during a read.
+/// Returns a channel's retention state without keeping the channel open, because the channel may be removed during a
+/// read.
 fn retention_of(manager: &Weak<Manager>, channel: &ChannelId) -> Option<Arc<ChannelRetention>> {
     Some(Arc::clone(
         manager.upgrade()?.get(channel.as_str())?.view()?.retention(),
@@ -91,7 +94,7 @@ fn retention_of(manager: &Weak<Manager>, channel: &ChannelId) -> Option<Arc<Chan
 }
 
 impl ChannelRetention {
-    /// None without an archive.
+    /// Verifies the archived object of `segment`. Returns `None` if there is no archive.
     fn verify(&self, segment: Segment) -> Option<Result<u64, ArchiveError>> {
         let archive = self.archive.as_ref()?;
         let verified = self.node.watched(|| archive.confirm(segment));

@@ -22,8 +22,9 @@ const RETRY_PAUSE_FIRST: Duration = Duration::from_secs(1);
 /// Maximum interval between a channel's turns.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 
-/// Works until the channels are dropped. Must be called within a `tokio` runtime. Uses a thread: an archive that hangs must block
-/// nothing else. Reads `check_rate` bytes of the archive per second to verify it.
+/// Starts the retention thread, which runs until the channels are dropped and verifies `check_rate` bytes of the
+/// archive per second. A dedicated thread keeps a hung archive from blocking other work. Must be called within a
+/// `tokio` runtime.
 pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     let retention = &manager.node().retention;
     let pause = match (retention.window, &retention.archive) {

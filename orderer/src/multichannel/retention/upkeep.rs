@@ -1,4 +1,5 @@
-//! Keeps a channel's archive complete: writes new segments, restores lost objects, and accepts an archive for an operator.
+//! Keeps a channel's archive complete: writes new segments, restores lost objects, and accepts an archive at an
+//! operator's request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,9 +25,9 @@ const RESTORE_DELAY_MAX: Duration = Duration::from_mins(5);
 /// An archive that an operator has accepted, or may accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acceptance {
-    /// None if no archive is set.
+    /// The location of the archive, or `None` if no archive is configured.
     pub location: Option<String>,
-    /// The pruned blocks that it lacks.
+    /// The pruned blocks that are missing from the archive.
     pub missing: BlockRanges,
 }
 
@@ -44,7 +45,7 @@ pub(super) enum RestoreError {
     NoOthers,
     #[error("the hash of the block before block {0} is unknown")]
     NoLink(BlockNumber),
-    #[error("the other nodes do not send them: {0}")]
+    #[error("cannot fetch the blocks from other nodes: {0}")]
     Fetch(#[source] RepairError),
     #[error(transparent)]
     Archive(#[from] ArchiveError),
@@ -81,7 +82,7 @@ impl Pruning {
         Ok(Acceptance { location, missing })
     }
 
-    /// Lists the archive, checks that it is the channel's, and reads the objects again whose last read failed.
+    /// Lists the archive, checks that it belongs to the channel, and rereads any objects whose last read failed.
     pub(super) fn attach(&self, is_dry_run: bool) -> Result<(), ArchiveError> {
         let (retention, reader) = (self.retention(), self.view.reader());
         let Some(archive) = &retention.archive else {

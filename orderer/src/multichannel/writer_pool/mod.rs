@@ -124,7 +124,7 @@ fn start_thread(shared: &Arc<Shared>, number: usize) -> std::io::Result<()> {
 }
 
 impl Shared {
-    /// Waits for a channel that can run; none once the pool has ended and no channel is ready.
+    /// Waits for a channel that is ready to run. Returns `None` once the pool has shut down and no channel is ready.
     fn next(&self) -> Option<Arc<dyn Work>> {
         let mut queue = self.queue.lock();
         loop {

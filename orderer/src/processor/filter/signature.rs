@@ -93,7 +93,7 @@ impl Writers {
                 Some(GOOD_NEEDED)
             }
         };
-        // Fails if nothing changes, which is nearly always.
+        // The update fails when the value is unchanged, which is the usual case.
         let _ = self
             .good_needed
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);

@@ -208,7 +208,8 @@ fn free_bytes_min(guard: Option<&DiskGuard>) -> u64 {
     guarded.max(FREE_BYTES_FEW)
 }
 
-/// The guard stops intake before writes have to wait.
+/// Returns the reason why intake is stopped for lack of disk space, if any. The disk guard stops intake before writes
+/// have to wait.
 fn no_room(manager: &Manager) -> Option<String> {
     let space = &manager.node().space;
     let full = "the disk is full: accepted envelopes wait until there is space";

@@ -11,7 +11,7 @@ use super::readiness::{Certificate, ChannelReport, Code, Disk, Reason, Report};
 use super::version::VERSION;
 use crate::api::admin::reply::{InfoJson, info_json};
 
-/// Has no names or files, since any client may read it.
+/// The short response. It contains no names or file paths, because any client may read it.
 #[derive(Serialize)]
 struct ShortJson {
     status: &'static str,

@@ -16,8 +16,8 @@ pub struct Thread {
     pub state: char,
     /// CPU time so far, or `None` if the kernel does not track it.
     pub on_processor: Option<Duration>,
-    /// The kernel functions that it waits in, the innermost first. Without privileges, as in many containers, only the
-    /// innermost one or none.
+    /// The kernel functions in which the thread is waiting, innermost first. Without privileges, as in many containers,
+    /// at most the innermost function is available.
     pub waits_in: Vec<String>,
 }
 
@@ -68,7 +68,7 @@ fn on_processor(line: &str) -> Option<Duration> {
     Some(Duration::from_nanos(nanos.parse().ok()?))
 }
 
-/// `[<0>] futex_wait_queue+0x60/0x90` in each line.
+/// Extracts the function names from lines such as `[<0>] futex_wait_queue+0x60/0x90`.
 fn functions(stack: &str) -> Vec<String> {
     let function = |line: &str| {
         let (_, place) = line.split_once("] ")?;

@@ -199,14 +199,14 @@ impl Reason {
 }
 
 impl ChannelReport {
-    /// True without a blocking fault.
+    /// Returns true if the channel has no blocking fault.
     pub fn is_ready(&self) -> bool {
         !blocks(&self.reasons)
     }
 }
 
 impl Report {
-    /// True without a blocking fault of the node as a whole.
+    /// Returns true if the node has no blocking node-wide fault.
     pub fn node_is_ready(&self) -> bool {
         !blocks(&self.reasons)
     }
@@ -280,7 +280,8 @@ fn new_key(file: &Path) -> Reason {
     Reason::warning(Code::NewKey, text)
 }
 
-/// One reason for each certificate that has expired or will soon: listeners often share theirs.
+/// Returns one reason per certificate that has expired or expires soon. Listeners often share a certificate, which is
+/// then reported only once.
 fn expiries(certificates: &[Certificate], warning_time: Duration) -> Vec<Reason> {
     let mut shared: Vec<(&Certificate, Vec<&str>)> = Vec::new();
     for certificate in certificates {

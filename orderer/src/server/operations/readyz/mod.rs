@@ -53,7 +53,7 @@ impl Program for NodeProgram {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ReadyzQuery {
-    /// Check these channels only; empty: all.
+    /// The channels to check. An empty list selects all channels.
     channels: Vec<String>,
     /// One ready channel is enough.
     any: bool,
