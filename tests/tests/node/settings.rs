@@ -464,7 +464,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     let junk = "-----BEGIN PRIVATE KEY-----\nbm8ga2V5IGF0IGFsbA==\n-----END PRIVATE KEY-----\n";
     fs::write(world.tls().join("server.key"), junk).expect("written");
     until("the bad key is told", TIMEOUT, || {
-        told("TLS files of the general listener are kept as they were")
+        told("TLS files of the general listener were not reloaded and the old files remain in use")
     })
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);

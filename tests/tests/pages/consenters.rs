@@ -183,7 +183,7 @@ fn channel_stuck_with_wrong_identities_returns_to_raft() {
     let by_first_node = "ordain channel update mychannel --envelope swapped.pb -c first.json";
     network.write_swapped_migration([2, 1, 3, 4]);
     let unchecked = format!("ordain broadcast --raw swapped.pb -c first.json {AS_ADMIN}");
-    network.assert_fails(&unchecked, "is in the entry of another consenter");
+    network.assert_fails(&unchecked, "is listed in another consenter's entry");
     network.write_swapped_migration([1, 3, 2, 4]);
     let submit = format!("ordain config submit swapped.pb {AS_ADMIN} --yes");
     network.assert_fails(&submit, "the enrolment certificate of the node at");

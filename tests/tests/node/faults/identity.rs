@@ -69,7 +69,7 @@ async fn only_an_unacceptable_block_signer_gets_a_warning() {
     let network = running(&spec).await;
     network.node.wait_for(says, TIMEOUT);
     network.node.wait_for(
-        "Are General.LocalMSPID and LocalMSPDir those of an orderer",
+        "Check that General.LocalMSPID and LocalMSPDir belong to an orderer",
         TIMEOUT,
     );
 
@@ -278,7 +278,9 @@ async fn corrupted_tls_key_keeps_the_old_key_active() {
     fs::write(tls.join("server.key"), noise(1, 300)).expect("written");
     network.node.reload();
     for listener in ["general", "admin"] {
-        let text = format!("TLS files of the {listener} listener are kept as they were: ");
+        let text = format!(
+            "TLS files of the {listener} listener were not reloaded and the old files remain in use: "
+        );
         network.node.wait_for(&text, TIMEOUT);
     }
     bystander.orders().await;
