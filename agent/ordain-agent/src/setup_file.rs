@@ -63,7 +63,8 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<SignedSetup, YamlError> {
         from_block: value_or(&root, "from_block", defaults.from_block, number)?,
         interval_ms: value_or(&root, "interval", defaults.interval_ms, millis)?,
         modules: match root.get("modules")? {
-            // A default in later setups would raise the channel's rules version as a side effect.
+            // Only the first setup has default modules. In a later setup, a default would raise the channel's rules
+            // version as a side effect.
             None if sequence == defaults.sequence => defaults.modules,
             None => return Err(root.wrong(MODULES_MISSING)),
             Some(_) => each(&root, "modules", module)?,

@@ -1,8 +1,9 @@
 //! The asset of prices, stakes and limits. The owner of a service can change its asset at any time, and an amount that the
 //! operator chose for one asset must not apply to another.
 //!
-//! An amount names its asset (`eur=5000`), or is a bare number. Bare numbers are bound to the first asset seen for their service.
-//! The binding is stored in the member's own records, so backups include it, and it never changes.
+//! An amount either specifies its asset (`eur=5000`) or is a bare number. Bare numbers are bound to the first asset
+//! seen for their service. The binding never changes, and is stored in the member's own records so that backups include
+//! it.
 //!
 //! | key | value |
 //! |---|---|
@@ -36,7 +37,7 @@ pub struct Amount {
 )]
 pub struct AmountError;
 
-/// Amounts that apply to one service name two assets.
+/// Amounts that apply to the same service specify two different assets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the amounts name both {0} and {1}, but a service is paid in one asset")]
 pub struct MixedAssets(String, String);
@@ -60,7 +61,7 @@ impl FromStr for Amount {
 }
 
 impl Amount {
-    /// Returns the asset that the amounts name, or `None` if all are bare numbers.
+    /// Returns the asset that the amounts specify, or `None` if all amounts are bare numbers.
     pub fn common_asset<'a>(
         amounts: impl IntoIterator<Item = &'a Self>,
     ) -> Result<Option<String>, MixedAssets> {
@@ -95,7 +96,8 @@ struct Shared {
 }
 
 impl ServiceAsset {
-    /// Reads the stored binding. `named` is the asset that the operator has named, which takes precedence.
+    /// Reads the stored binding. `named` is the asset that the operator specified, which takes precedence over the
+    /// binding.
     pub fn open(
         records: &Store,
         role: Role,
@@ -135,7 +137,8 @@ impl ServiceAsset {
         Ok(())
     }
 
-    /// Returns the named asset, falling back to the bound one. `None` until the service has been seen.
+    /// Returns the asset that the operator specified, or else the bound asset. Returns `None` if no asset was specified
+    /// and the service has not been seen yet.
     pub fn chosen(&self) -> Option<&str> {
         self.0.named.as_deref().or_else(|| self.bound())
     }
@@ -150,8 +153,8 @@ impl ServiceAsset {
         self.0.bound.get().map(String::as_str)
     }
 
-    /// Stores the binding if there is none yet and either an asset is named or the service exists. Waits for the
-    /// replica to catch up first, because a replay shows outdated assets.
+    /// Stores the binding if none exists yet, using the operator's asset or else the service's current asset. Waits for
+    /// the replica to catch up before reading the service, because the state has outdated assets during a replay.
     pub(crate) async fn try_bind(&self, channel: &dyn Channel) -> Result<(), ChannelError> {
         let Shared { service, named, .. } = &*self.0;
         if self.bound().is_some() {
@@ -168,7 +171,7 @@ impl ServiceAsset {
         };
         let record = (self.0.key.clone(), Some(asset.clone().into_bytes()));
         self.0.records.write(Writes::from([record])).await?;
-        tracing::info!("amounts for the service {service} that name no asset are bound to {asset}");
+        tracing::info!("amounts for the service {service} that do not specify an asset are bound to {asset}");
         self.0.bound.get_or_init(|| asset);
         Ok(())
     }

@@ -53,7 +53,7 @@ impl RelayMiner {
         Self::with_prices(member, folder, &prices.into_iter().map(bare).collect())
     }
 
-    /// Like [`of_member`](Self::of_member), with prices that can name their asset.
+    /// Like [`of_member`](Self::of_member), but each price can specify its asset.
     pub fn with_prices(
         member: &Member,
         folder: &Path,

@@ -38,7 +38,8 @@ pub struct DifficultyMiner {
 }
 
 impl DifficultyMiner {
-    /// `key` is the supplier's, and `meter` is shared with the proxy and the sessions manager.
+    /// Creates a miner. `key` is the supplier's key, and `meter` must be shared with the proxy and the sessions
+    /// manager.
     pub fn new(key: AccountKey, channel: ChannelTag, meter: RelayMeter) -> Self {
         Self { key, channel, meter }
     }

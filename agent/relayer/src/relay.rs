@@ -77,7 +77,8 @@ impl PayloadHash {
     }
 }
 
-/// Returns the hash to sign for a piece that is not the last, so that an intermediary cannot pass it off as the last.
+/// Returns the hash to sign for a non-final piece. The distinct hash prevents an intermediary from presenting that
+/// piece as the final one.
 pub fn hash_before_more(payload_hash: &Hash) -> Hash {
     let hash = Sha256::new().chain_update(payload_hash).chain_update("more");
     hash.finalize().into()

@@ -43,7 +43,8 @@ pub(super) struct Events {
     pub(super) news: Arc<Notify>,
 }
 
-/// A finished event, and whether it was retracted. Ignored if a listener has since changed the retraction status.
+/// The ID of a finished event, and whether the event was retracted. The entry is ignored if a listener has since
+/// changed the retraction status.
 pub(super) type FinishedEvent = (Bytes, bool);
 
 struct Job {

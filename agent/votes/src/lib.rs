@@ -66,11 +66,12 @@ pub struct Service {
     pub progress: Progress,
 }
 
-/// A listener. It runs while the agent is up to date with the channel and its organisation is a voter. Otherwise it is
-/// cancelled and must release its resources. It may be called many times.
+/// A listener function. The listener runs while the agent is up to date with the channel and its organisation is a
+/// voter. When either condition stops being true, the listener is cancelled and must release its resources. The
+/// function may be called many times.
 ///
-/// After returning `Ok`, the listener is not called again until the next such period. After an error or a panic it is
-/// restarted with a delay.
+/// After returning `Ok`, the listener is not called again until these conditions have lapsed and become true again.
+/// After an error or a panic, the listener is restarted with a delay.
 pub type ListenFunc = Arc<
     dyn Fn(Ct, Service, Arc<dyn EventStore>) -> BoxFuture<'static, Result<(), ListenError>> + Send + Sync,
 >;

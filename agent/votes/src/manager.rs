@@ -184,8 +184,8 @@ impl Listeners {
         Ok(())
     }
 
-    /// A [`Service`] for work that continues without the listener: an organisation that is no longer a voter may still
-    /// have to sign the list of new ones.
+    /// Returns a [`Service`] for work that continues without the listener: an organisation that is no longer a voter
+    /// may still have to sign the new voter list.
     pub fn service(&self, name: &str, settings: Settings) -> Service {
         let listeners = self.0.listeners.lock();
         let progress = listeners.get(name).map(|told| told.progress.clone());

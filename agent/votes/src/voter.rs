@@ -144,7 +144,8 @@ struct PendingVotes {
     take_backs: Vec<TakeBack>,
     said: Vec<(Bytes, Cast)>,
     over: Vec<FinishedEvent>,
-    /// Whether the voter may open more resolutions. Any above the limit are rejected and resent.
+    /// Whether the voter may open more resolutions. Resolutions above the limit are rejected, and their votes are
+    /// resent.
     is_free: bool,
     /// The ID at which to continue, or `None` if all events were checked.
     next: Option<Bytes>,

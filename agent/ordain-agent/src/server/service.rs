@@ -336,7 +336,7 @@ impl Agent for Service {
     async fn read_records(&self, request: Request<ChannelRequest>) -> Answer<Self::ReadRecordsStream> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         let now = channel.member.records().view().map_err(failed)?;
-        // Not cut off on shutdown: an incomplete backup could be mistaken for a complete one.
+        // This stream is not cut off on shutdown, because an incomplete backup could be mistaken for a complete one.
         Ok(Response::new(streams::records(now)))
     }
 

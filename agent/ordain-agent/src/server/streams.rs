@@ -17,9 +17,11 @@ use crate::refusal::failed;
 
 /// Maximum number of bookings or payments per message, which keeps it well below the 4 MiB that clients accept.
 const MESSAGE_ITEMS_MAX: usize = 1000;
-/// Lower, because events can be larger.
+/// Maximum number of events per message. This is lower than `MESSAGE_ITEMS_MAX` because events can be larger than
+/// bookings.
 const EVENTS_MAX: usize = 100;
-/// Size limit for messages with records, which can be larger still. A message always has at least one record.
+/// Size limit for a message with records, which can be even larger than events. A message always contains at least one
+/// record.
 const RECORD_BYTES: usize = 1 << 20;
 /// Sorts after all keys of records, which begin with a letter.
 const RECORDS_END: &[u8] = &[0xff];

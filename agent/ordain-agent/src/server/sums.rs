@@ -9,7 +9,8 @@ use services::replica::Replica;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// The check reads every account, which takes seconds if there are millions.
+/// Interval between checks. It is long because a check reads every account, which takes seconds if there are millions
+/// of accounts.
 const CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
 /// The sums that did not match in the last check.

@@ -268,7 +268,7 @@ fn refused(error: EventError) -> Status {
     }
 }
 
-/// `own` is the organisation of this agent.
+/// Converts a resolution to its API form. `own` is this agent's organisation.
 fn to_api(info: ResolutionInfo, own: &str) -> v1::Resolution {
     let resolution = v1::Resolution {
         id: hex::encode(&info.id),

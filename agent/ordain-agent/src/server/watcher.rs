@@ -290,7 +290,7 @@ struct EventStream {
     is_sub: bool,
     next: u64,
     follows: bool,
-    /// If set, ends the stream after the last event sent.
+    /// If set, the stream ends with this error after the event that was sent last.
     late: Option<LateRefutation>,
     position: watch::Receiver<Position>,
     unwatched: watch::Receiver<()>,
@@ -313,7 +313,7 @@ impl EventStream {
             let found = self.member.replica().events_about(&self.id, self.next, 1);
             if let Some((number, event)) = found.map_err(failed)?.pop() {
                 self.next = number + 1;
-                // Revealed preimages are found by their hashes in the same index.
+                // Skip other events, because the same index also lists revealed preimages by their hashes.
                 if event.kind != "AdjudicatorEvent" {
                     continue;
                 }

@@ -52,8 +52,8 @@ pub(crate) enum Pace {
     Full,
     /// This many requests per second, staggered across the connections.
     Even(f64),
-    /// This many requests per second, in bursts on all connections. The last request of a burst waits for all the
-    /// others.
+    /// Sends this many requests per second, in bursts across all connections. The last request of a burst queues behind
+    /// the other requests.
     Together(f64),
 }
 

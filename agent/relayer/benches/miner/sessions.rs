@@ -1,4 +1,4 @@
-//! A session with a million relays, with and without sampling.
+//! Benchmarks a session with a million relays, with and without sampling.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -66,8 +66,8 @@ pub trait Channel: Send + Sync {
     /// Returns the active rules version.
     fn rules(&self) -> RulesVersion;
 
-    /// Returns the staked suppliers of a service and their addresses. If there are too many, the list starts at
-    /// `first`.
+    /// Returns the staked suppliers of a service and their addresses. If there are too many suppliers to return at
+    /// once, the list starts at `first`.
     fn offers(&self, service: &str, first: Account) -> Result<Vec<(Account, String)>, ChannelError>;
 
     /// Returns the address of a supplier.

@@ -109,7 +109,7 @@ impl ResponseCheck {
     }
 
     /// Stops using a supplier whose signature is invalid. If the signature is missing, the supplier is only paused,
-    /// because a proxy in front of it may have dropped the trailers.
+    /// because a proxy in front of the supplier may have dropped the trailers.
     fn distrust(&self, signatures: &HeaderMap) -> &'static str {
         let supplier = &self.lane.supplier;
         if !signatures.contains_key(&RELAY) {

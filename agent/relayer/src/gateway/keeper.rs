@@ -25,7 +25,8 @@ use crate::web::calls::Base;
 
 /// Backoff after a failure to open a session, because even a rejected order takes space in a block.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
-/// Maximum number of concurrent sessions whose suppliers accept no requests, since their funds stay reserved for hours.
+/// Maximum number of concurrent sessions whose suppliers accept no requests. The limit exists because the funds of each
+/// session stay reserved for hours.
 pub(super) const IDLE_MAX: usize = 3;
 
 /// Sessions and suppliers whose claims were challenged.
@@ -91,7 +92,8 @@ impl Shared {
         let had_asset = self.asset.chosen().is_some();
         self.asset.try_bind(&*self.channel).await.map_err(failed)?;
         if !had_asset && self.asset.chosen().is_some() {
-            // Sessions that were loaded before the binding are marked as being in another asset.
+            // Reload the sessions, because sessions loaded before the asset was bound were marked as using a different
+            // asset.
             self.sessions.send_replace(Vec::new());
         }
         self.refresh().map_err(failed)?;
@@ -139,7 +141,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Releases the requests that are waiting for suppliers that have now committed.
+    /// Checks which suppliers have now committed, and releases the requests that were waiting for those commitments.
     fn check_commitments(&self) -> Result<(), ChannelError> {
         let sessions = self.sessions.borrow().clone();
         for session in sessions {
@@ -159,7 +161,8 @@ impl Shared {
 
     fn session(&self, header: SessionHeader) -> Result<Session, ChannelError> {
         let is_too_expensive = self.settings.price_max.is_some_and(|most| header.price > most);
-        // The order that opens a session names no asset, so the owner of the service can change it while the order is in flight.
+        // The order that opens a session does not specify an asset, so the owner of the service can change the asset
+        // while the order is in flight.
         let is_other_asset = !self.asset.allows(&header.asset);
         let terms = self.channel.terms(&header.id)?;
         let mut lanes = Vec::new();
@@ -232,7 +235,7 @@ impl Shared {
         }
     }
 
-    /// Opens a session. Returns `false` if none is needed any more after probing the suppliers.
+    /// Opens a session. Returns `false` if probing the suppliers shows that a new session is no longer needed.
     async fn open(&self) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
         for lane in self.lasting_lanes() {
@@ -354,8 +357,8 @@ impl Shared {
             .collect()
     }
 
-    /// Challenges claims that count more requests than were signed or exceed `challenge_above`, and all sampled claims, whose
-    /// correct size the gateway does not know.
+    /// Challenges claims that count more requests than were signed or that exceed `challenge_above`. Also challenges
+    /// every sampled claim, because the gateway does not know its correct size.
     pub(super) fn doubt(
         self: &Arc<Self>,
         now: ChainPosition,

@@ -71,7 +71,8 @@ pub use options::{GatewayAssets, GatewaySettings};
 use session::{ContactedSuppliers, Session, SessionSupplier};
 use supplier::{PROBE_INTERVAL, Supplier};
 
-/// Initial delay of the exponential backoff for temporarily refused requests. Suppliers can claim every signed request.
+/// Initial delay of the exponential backoff for temporarily refused requests. Retries are delayed because suppliers can
+/// claim payment for every signed request.
 const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
@@ -155,7 +156,7 @@ impl Relays {
         Self::start_with_assets(parts, settings, GatewayAssets::default())
     }
 
-    /// Like [`start`](Self::start), with named assets.
+    /// Like [`start`](Self::start), but with the assets that the operator specified.
     pub fn start_with_assets(
         parts: GatewayParts,
         settings: GatewaySettings,
@@ -232,7 +233,7 @@ impl Relays {
             };
             tracing::debug!("supplier {}: {failure}", lane.supplier.account);
             if matches!(failure, Failure::Lost(_)) {
-                self.0.lose(&lane.supplier, &failure); // retried if it becomes reachable in time
+                self.0.lose(&lane.supplier, &failure); // the supplier is retried if it becomes reachable in time
             } else {
                 tried.insert((session.header.id.clone(), lane.supplier.account));
             }
@@ -370,8 +371,8 @@ struct Frontend {
 }
 
 impl Frontend {
-    /// Passes the host and scheme that the client used to the back end, unless a proxy in front of the gateway has
-    /// already set them.
+    /// Adds headers that give the back end the host and scheme that the client used, unless a proxy in front of the
+    /// gateway has already set these headers.
     fn add_client_address(&self, headers: &mut HeaderMap) {
         if let Some(host) = headers.get(HOST).cloned() {
             let scheme = HeaderValue::from_static(self.scheme);

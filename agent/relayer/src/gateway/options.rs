@@ -8,7 +8,7 @@ use services::Account;
 use crate::web::calls::Timeouts;
 use crate::web::reach::AllowedTargets;
 
-/// The assets that the operator has named for a gateway's amounts. `None` means the first asset seen for the service
+/// The assets that the operator specified for a gateway's amounts. `None` means the first asset seen for the service
 /// ([`asset`](crate::asset)).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayAssets {
@@ -32,7 +32,8 @@ pub struct GatewaySettings {
     pub pieces_max: u64,
     /// Additional accounts that may challenge claims.
     pub challengers: Vec<Account>,
-    /// Claims above this amount are always challenged; others only if they count more requests than were signed.
+    /// Claims above this amount are always challenged. Smaller claims are challenged only if they count more requests
+    /// than were signed.
     pub challenge_above: Option<u64>,
     pub patience: Timeouts,
     /// How long a request may wait for a session.
@@ -41,7 +42,8 @@ pub struct GatewaySettings {
     pub body_bytes_max: usize,
     /// Additional root certificates for suppliers, in DER.
     pub trusted: Vec<CertificateDer<'static>>,
-    /// Whether suppliers may be on this machine. Any account can offer a service at any address.
+    /// Whether the gateway may call suppliers at loopback addresses. This is a risk because any account can offer a
+    /// service at any address.
     pub calls_loopback: bool,
     /// Host names of the gateway and of the web pages that may use it, in addition to its own address.
     pub hosts: Vec<String>,

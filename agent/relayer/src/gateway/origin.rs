@@ -43,7 +43,8 @@ pub(super) fn refusal(headers: &HeaderMap, names: &[String]) -> Option<String> {
     })
 }
 
-/// IP addresses are always accepted, since a page that links to one is detected as cross-site.
+/// Returns whether `host` refers to this gateway. IP addresses are always accepted, because a request from a web page
+/// to an IP address is detected as cross-site.
 fn is_known(host: &str, names: &[String]) -> bool {
     let Ok(authority) = host.parse::<Authority>() else {
         return false;

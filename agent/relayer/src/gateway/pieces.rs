@@ -32,7 +32,7 @@ pub(super) struct Pieces {
     left: u64,
     /// Number of the request for the current piece.
     number: u64,
-    /// When the current piece was requested. The supplier's measurement starts later.
+    /// When the current piece was requested. The supplier starts timing the piece later than this instant.
     begin: Instant,
     /// Bytes received of the current piece.
     bytes: u64,
@@ -51,7 +51,7 @@ impl Pieces {
         piece: Piece,
     ) -> Response<Body> {
         let (mut head, body) = first.into_parts();
-        head.headers.remove(CONTENT_LENGTH); // it covers only the first piece
+        head.headers.remove(CONTENT_LENGTH); // the header covers only the first piece
         let pieces = Self {
             shared: Arc::clone(shared),
             session: session.clone(),

@@ -138,7 +138,8 @@ impl Session {
                 .any(|lane| lane.is_in() && !lane.is_uncommitted())
     }
 
-    /// Whether to believe a supplier's report that the session has ended or its share is used up.
+    /// Returns whether a supplier's report is plausible when it claims that the session has ended or that its share is
+    /// used up.
     pub(super) fn can_be_over(&self, lane: &SessionSupplier, beat: u64) -> bool {
         let header = &self.header;
         let is_spent = self.highest_cost(lane) > header.share;

@@ -23,8 +23,8 @@ const NEWEST: f64 = 0.2;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 /// Interval between probes of an unreachable supplier.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Probe interval for a supplier that responds to probes but serves nothing. It is longer because each attempt is a
-/// signed request that can be claimed.
+/// Probe interval for a supplier that responds to probes but serves no requests. The interval is longer because each
+/// successful probe is followed by a signed request that the supplier can claim.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// While a supplier is throttled for longer than this, requests go to other suppliers.
@@ -207,8 +207,8 @@ impl Supplier {
         (health.reach, health.paused_until) = (Reachability::Found, None);
     }
 
-    /// Marks the supplier as reachable after an accepted request. Ignored while it is unreachable, since that request
-    /// was sent earlier.
+    /// Marks the supplier as reachable after it accepts a request. Has no effect while the supplier is marked
+    /// unreachable, because the request was sent before the failure.
     pub(super) fn accept(&self) {
         let mut health = self.health.lock();
         if health.reach == Reachability::Found {

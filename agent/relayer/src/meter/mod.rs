@@ -69,8 +69,8 @@ struct Counts {
 }
 
 impl Counts {
-    /// Returns the number of relays that are or may become leaves. This does not depend on which pending requests meet
-    /// the difficulty, so refusals reveal nothing about them.
+    /// Returns the number of relays that are or may become leaves. The result does not depend on which pending requests
+    /// meet the difficulty, so a refusal does not reveal that information.
     fn possible_leaves(&self) -> u64 {
         (self.numbers.len() as u64).saturating_sub(self.skipped)
     }
@@ -178,7 +178,8 @@ impl RelayMeter {
         Ok(*session.piece.get_or_init(|| piece))
     }
 
-    /// Removes sessions that ended unused or can no longer be claimed. The others are removed when they are claimed.
+    /// Removes sessions that ended unused or can no longer be claimed. All other sessions are removed when they are
+    /// claimed.
     fn forget_unused(&self, sessions: &mut HashMap<SessionId, Arc<MeteredSession>>, beat: u64) {
         sessions.retain(|id, session| {
             let header = &session.header;
@@ -207,7 +208,8 @@ impl RelayMeter {
         }
         let header = &session.header;
         let requests = counts.numbers.len() as u64 + session.restored_count() + 1;
-        // A lucky sample uses up the share early, and further leaves would not be paid.
+        // If more relays than expected meet the difficulty, the share is used up early, and further leaves would not be
+        // paid.
         let stored = (counts.written + 1).saturating_mul(session.terms.weight(header));
         if requests.saturating_mul(header.price).max(stored) > header.share {
             return Err(RelayError::OverShare(

@@ -1,5 +1,5 @@
-//! Served relays that did not meet the difficulty. Only a per-session summary of them is stored. Without it, an
-//! application could repeat all of them for free after a restart.
+//! Served relays that did not meet the difficulty. Only a per-session summary of these relays is stored. Without the
+//! summary, an application could repeat the requests for free after a restart.
 
 use std::collections::BTreeMap;
 

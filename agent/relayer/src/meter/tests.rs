@@ -83,7 +83,7 @@ fn stored_relays_count_after_a_restart() {
     assert_eq!(meter.session(&session.id).err(), Some(RelayError::Late));
 }
 
-/// Otherwise the bond of an unclaimed session would stay locked until the next start.
+/// If the bond were not released, it would stay locked until the agent restarts.
 #[test]
 fn expired_unclaimed_session_releases_its_bond() {
     let (channel, meter, first) = meter(100);

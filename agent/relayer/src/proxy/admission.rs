@@ -61,8 +61,8 @@ pub struct AdmittedRequest {
     /// The request's reservation and a queue slot, so that the response never waits for the miner. `None` once the
     /// request is counted.
     reserved: Option<(Reservation, OwnedPermit<Arc<Relay>>)>,
-    /// Whether the application has received part of the response and the back end has not failed. If so, the request
-    /// always counts.
+    /// Whether the application has received part of the response and the back end has not failed. If this flag is set,
+    /// the request is counted even if it is dropped.
     has_begun: Arc<AtomicBool>,
     /// `None` if the response is paid as a whole.
     pub(super) piece: Option<Piece>,
@@ -91,7 +91,8 @@ impl AdmittedRequest {
         Arc::clone(&self.has_begun)
     }
 
-    /// Takes the remainder of the response to request `before`, if this request was signed for it.
+    /// Takes the remainder of the response to request `before`, provided that this request's signed payload asks for
+    /// that remainder.
     pub(super) fn take_rest(&self, before: u64) -> Result<PausedResponse, RelayError> {
         let request = &self.request.request;
         if request.payload_hash != PayloadHash::of_next_piece(before).end()[..] {
@@ -216,7 +217,7 @@ impl Admission {
         self.admit_for(None, request)
     }
 
-    /// Like [`admit`](Self::admit), but only in sessions of `service`, if it is given.
+    /// Like [`admit`](Self::admit), but if `service` is given, admits only requests in sessions of that service.
     pub(super) fn admit_for(
         self: &Arc<Self>,
         service: Option<&str>,

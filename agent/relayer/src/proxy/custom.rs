@@ -40,8 +40,8 @@ pub enum RegisterError {
     InvalidName(String),
 }
 
-/// Registers a kind of relay server. Call this before running the agent. The factory is called once for each service
-/// and ordering channel whose settings name it.
+/// Registers a kind of relay server. Call this before running the agent. The factory is called once for each service,
+/// on each ordering channel, whose URL specifies `name`.
 pub fn register_relay_server(
     name: &str,
     factory: impl Fn(ServerContext) -> Result<Arc<dyn RelayServer>, ServerError> + Send + Sync + 'static,

@@ -23,8 +23,9 @@ pub(super) struct RequestContext {
     out: FlushCallback,
 }
 
-/// Sets `has_begun` once the first chunk is written, and clears it if the back end then fails. An application that
-/// disconnects after that point must pay. Otherwise it could get all but the end of each response for free.
+/// Sets `has_begun` once the first chunk is written, and clears the flag if the back end then fails. An application
+/// that disconnects after the first chunk must pay, because it could otherwise get nearly all of each response for
+/// free.
 fn charged_from_first_piece(body: Body, has_begun: Arc<AtomicBool>, out: FlushCallback) -> Body {
     let (failed, after_failure, mut is_first) = (Arc::clone(&has_begun), out.clone(), true);
     let body = body.map_frame(move |piece| {

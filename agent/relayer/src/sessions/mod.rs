@@ -56,7 +56,8 @@ pub use tree::{LoggedTree, LoggedTrees, SessionTree, SessionTrees, TreeError};
 /// Settings of a sessions manager.
 #[derive(Clone, Debug)]
 pub struct RelayerSessionsManagerSettings {
-    /// Relays that arrive within this time are written together. This time plus the write must stay below 50 ms.
+    /// Relays that arrive within this interval are written together. The interval plus the duration of the write must
+    /// stay below 50 ms.
     pub group_time: Duration,
     /// How long a claim waits for requests that were pending at the end of the grace period.
     pub closing_time: Duration,

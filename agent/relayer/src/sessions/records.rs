@@ -70,7 +70,7 @@ impl Shared {
             let record: TreeRecord = self.records.decode(&key, &value)?;
             match self.resume(*id, &record) {
                 Ok(tree) => active.extend(tree.map(|tree| (*id, tree))),
-                // Retried at claim time, without affecting other sessions.
+                // Opening the tree is retried at claim time. The error does not affect other sessions.
                 Err(error) => tracing::error!("session {}: {error}", hex::encode(id)),
             }
             self.known.lock().insert(*id, record);

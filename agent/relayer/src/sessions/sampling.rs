@@ -50,7 +50,7 @@ impl Shared {
     async fn commit_all(&self) -> Result<(), StepError> {
         let beat = self.channel.now().beat;
         let mut sessions = self.channel.uncommitted(self.account)?;
-        // A replay shows sessions that ended long ago.
+        // Skip sessions that ended long ago, which the state lists during a replay.
         sessions
             .retain(|header| beat <= header.session_end && self.channel.is_current(header.claim_end - beat));
         let commits = sessions.iter().map(|header| self.commit(header));

@@ -201,9 +201,9 @@ impl Shared {
         move || trees.claimed(&header, root)
     }
 
-    /// Builds the proofs for challenges, each with its last leaf in encoded form. They are first verified as the
-    /// channel would, since an invalid proof forfeits the bond immediately, whereas the operator may still be able to
-    /// repair the disk.
+    /// Builds the proof for each challenge, and returns it with its encoded last leaf. Each proof is first verified in
+    /// the same way as on the channel: an invalid proof forfeits the bond immediately, whereas withholding the proof
+    /// gives the operator time to repair the disk.
     pub(super) async fn show(
         &self,
         id: SessionId,

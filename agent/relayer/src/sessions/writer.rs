@@ -64,7 +64,7 @@ impl Shared {
         let mut active = self.active.lock().await;
         let mut added: BTreeMap<SessionId, u64> = BTreeMap::new();
         for mined in group {
-            consume_budget().await; // a slow sync leaves thousands of relays, and requests are waiting for this thread
+            consume_budget().await; // yield, because a slow sync can leave a batch of thousands of relays, and requests are waiting for this thread
             match self.add(&mut active, &mined).await {
                 Ok(Some(id)) => *added.entry(id).or_default() += 1,
                 Ok(None) => {}
@@ -88,7 +88,7 @@ impl Shared {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.begin(id).await?),
         };
-        // Not every miner checks this, and such a leaf would cost the bond.
+        // Not every miner checks the difficulty, and a leaf that misses the difficulty would forfeit the bond.
         if sampler.is_some_and(|sampler| !sampler.counts(&mined.relay)) {
             if let Some(session) = self.meter.find(&id) {
                 self.meter.skip(&session, request.number);
@@ -129,7 +129,7 @@ impl Shared {
             },
         };
         let (header, terms) = (record.header.clone().unwrap_or_default(), record.terms());
-        // Stored before the tree is created: a tree without a record is a leftover.
+        // Store the record before creating the tree, because a tree without a record is treated as a leftover.
         self.note(id, record).await?;
         let trees = Arc::clone(&self.trees);
         let opening = self.blocking(move || {

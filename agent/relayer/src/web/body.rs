@@ -158,7 +158,8 @@ impl HashedBody {
         }
     }
 
-    /// Withholds the last chunk until the body is verified, for receivers that know the length.
+    /// Withholds the last chunk until the body is verified, so that a receiver that knows the body's length never gets
+    /// a complete unverified body.
     pub(crate) fn holding_back(mut self) -> Self {
         self.holds_back = true;
         self

@@ -113,7 +113,7 @@ impl Caller {
             biased;
             answered = self.client.request(request) => {
                 let mut response = answered.map_err(|error| fault(&error))?;
-                // HTTP/1.0 would forbid trailers on our side.
+                // Forwarding the response as HTTP/1.0 would prevent this agent from adding trailers.
                 *response.version_mut() = Version::HTTP_11;
                 Ok(response)
             }

@@ -1,7 +1,7 @@
 //! A connection that reports when a response was fully written.
 //!
-//! The HTTP library does not report this. It buffers the last chunk of a body, and its next successful flush covers
-//! everything buffered.
+//! The HTTP library does not report when a response is written. The library buffers the last chunk of a body, and its
+//! next successful flush writes all buffered data.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -1,5 +1,5 @@
 //! Allowed target addresses. Suppliers choose their own address, and must not be able to direct a gateway to servers in
-//! its own network.
+//! the gateway's network.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -1,5 +1,5 @@
-//! Stage and deadline of each session: pure functions of the state of relay miner, gateway and channel. Deadlines are
-//! durations, not beats of the channel.
+//! Computes the stage and deadline of each session from the state of the relay miner, the gateway and the channel. The
+//! functions are pure, and report deadlines as durations rather than beats.
 
 use std::time::Duration;
 
@@ -82,7 +82,8 @@ pub(super) fn served(session: SessionStatus, claimed: Option<&Claimed>, clock: C
             )
         }
         Some(claimed) if is_asked(claimed) => {
-            // A challenge at the last beat leaves the whole window.
+            // Measure from the end of the challenge window, because a challenge at its last beat still leaves the whole
+            // proof window.
             let is_late = clock.is_late(header.challenge_end, header.proof_end);
             (
                 PROVING,
@@ -160,8 +161,8 @@ pub(super) mod tests {
 
     const INTERVAL: Duration = Duration::from_secs(10);
 
-    /// Accepts requests until beat 20 and those in flight until 22, claims from 23 to 62, challenges until 102,
-    /// proofs until 142.
+    /// Returns a session that accepts new requests until beat 20, in-flight requests until beat 22, claims from beat 23
+    /// to 62, challenges until beat 102, and proofs until beat 142.
     pub(in crate::server::relay) fn header() -> SessionHeader {
         SessionHeader {
             id: vec![0x8a; 32].into(),

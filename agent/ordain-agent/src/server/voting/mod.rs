@@ -38,8 +38,8 @@ pub(crate) struct VotingStatus {
     open: usize,
     /// Number of resolutions that lack each current or former voter's vote.
     missing: BTreeMap<String, usize>,
-    /// Number of long-open resolutions that lack each voter's vote. Other organisations are counted only if this one
-    /// has voted.
+    /// For each voter, the number of overdue resolutions that lack its vote. A resolution counts against another
+    /// organisation only if this agent's organisation has voted for it.
     late: BTreeMap<String, usize>,
     /// This agent's organisation.
     own: String,
@@ -52,7 +52,7 @@ pub(crate) struct VotingStatus {
     any_amount: Vec<String>,
     /// Voters that sign releases and have left the channel.
     gone: Vec<String>,
-    /// Whether the remaining voters can sign releases without them.
+    /// Whether the remaining voters can sign releases without the voters in `gone`.
     is_payable: bool,
 }
 
@@ -99,7 +99,8 @@ impl VotingStatus {
         let has_voted = resolution.votes.contains(&self.own);
         for name in &resolution.missing {
             *self.missing.entry(name.clone()).or_default() += 1;
-            // If this organisation has not seen the event either, it may never have happened.
+            // If this agent's organisation has not voted either, the event may never have happened, so other voters are
+            // not reported as late.
             if is_late && (has_voted || *name == self.own) {
                 *self.late.entry(name.clone()).or_default() += 1;
             }
@@ -119,7 +120,8 @@ pub(super) fn listen(member: &Member, listeners: &BTreeMap<String, Settings>) {
     }
 }
 
-/// A former voter must still sign the voter list that removes it, and its listener no longer runs.
+/// Signs voter lists independently of the listener, because a former voter must still sign the list that removes it
+/// after its listener has stopped.
 async fn sign_lists(member: Member, settings: Settings) {
     let mut position = member.replica().position();
     loop {

@@ -65,7 +65,8 @@ async fn challenge_threshold_applies_only_to_its_asset() {
     }
 }
 
-/// Starts a gateway without a binding, as after an upgrade, whose replica is not current. Its account has an open session.
+/// Starts a gateway that has no asset binding, as after an upgrade. The gateway's replica is not up to date, and its
+/// account has an open session.
 async fn unbound_with_session() -> (Market, Relays, SessionHeader) {
     let market = Market::new(1).await;
     let earlier = market.relays(|_| {});

@@ -14,7 +14,7 @@ const SHARE: u64 = 100 * PRICE;
 const LOST: u8 = 2;
 
 /// Opens a session with a supplier that is unreachable until the test listens on the returned socket and forwards
-/// connections to it.
+/// connections to the supplier.
 async fn lose_one(market: &Market) -> (TcpSocket, Shop) {
     let shop = shop(&market.channel, LOST).await;
     let (socket, address) = refusing();

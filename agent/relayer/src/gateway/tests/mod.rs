@@ -213,7 +213,7 @@ async fn unsigned_response_never_reaches_the_client() {
     assert_eq!(market.channel.opened(), 1);
 }
 
-/// The supplier could claim every signed request.
+/// Signed requests must be limited, because the supplier could claim each of them.
 #[tokio::test]
 async fn persistently_busy_supplier_gets_few_signed_requests() {
     let market = Market::new(1).await;
@@ -230,7 +230,7 @@ async fn persistently_busy_supplier_gets_few_signed_requests() {
 async fn supplier_refusing_all_requests_gets_no_further_session() {
     let market = Market::new(1).await;
     let account = market.suppliers[0].account;
-    market.channel.set_stake(account, 0, 0); // so it could not claim anything
+    market.channel.set_stake(account, 0, 0); // without a stake, the supplier cannot claim any request
     let relays = market.relays(|_| {});
     let refused = get(&relays, "/echo").await.unwrap_err().to_string();
     assert!(refused.contains("OverShare"), "{refused}");
@@ -319,7 +319,7 @@ async fn failure_to_open_a_session_is_reported_to_the_client() {
     assert!(refused.contains("highest price"), "{refused}");
 }
 
-/// Every gateway's orders stay in the channel's blocks permanently.
+/// Retries must back off, because every order from a gateway stays in the channel's blocks permanently.
 #[tokio::test(start_paused = true)]
 async fn rejected_session_is_retried_with_backoff() {
     let market = Market::new(1).await;

@@ -4,7 +4,7 @@ use super::*;
 use crate::testing::{send, serving_nothing};
 use crate::web::body::whole;
 
-/// Otherwise the supplier could claim its whole share in every session without serving anything.
+/// If the supplier were not dropped, it could claim its whole share in every session without serving any request.
 #[tokio::test]
 async fn supplier_serving_nothing_is_dropped_regardless_of_its_refusal() {
     let cheat = Account([3; 32]);

@@ -11,7 +11,7 @@ use crate::testing::refusing;
 /// Larger than all intermediate buffers combined.
 const MUCH: usize = 20_000_000;
 
-/// For example `python3 -m http.server`, whose responses cannot have trailers.
+/// Covers servers such as `python3 -m http.server`, whose HTTP/1.0 responses cannot have trailers.
 #[tokio::test]
 async fn http_1_0_back_end_is_paid_normally() {
     let mut setup = TestProxy::new().await;
@@ -52,7 +52,7 @@ async fn back_end_failure_is_forwarded_and_not_counted() {
     );
 }
 
-/// The response would be unsigned, so a gateway would treat the supplier as dishonest.
+/// If the response were forwarded, it would be unsigned, and a gateway would treat the supplier as dishonest.
 #[tokio::test]
 async fn success_before_reading_the_request_is_not_forwarded() {
     let setup = TestProxy::new().await;

@@ -188,7 +188,7 @@ async fn session_in_a_different_asset_is_refused() {
     assert_eq!(refusal(), Some("Service"));
 }
 
-/// Otherwise the gateway would get whole responses for the price of one piece.
+/// If the gateway were served, it would get whole responses for the price of one piece.
 #[tokio::test]
 async fn gateway_without_piece_support_is_refused() {
     let setup = TestProxy::new().await;
@@ -223,7 +223,7 @@ async fn response_is_signed_and_its_relay_is_claimable() {
     assert_eq!(setup.back_end.count(), 3);
 }
 
-/// Such a response has no trailers.
+/// A response without a body has no trailers.
 #[tokio::test]
 async fn bodyless_response_is_signed_in_its_headers() {
     let mut setup = TestProxy::new().await;

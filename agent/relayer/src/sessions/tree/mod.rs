@@ -50,7 +50,7 @@ pub enum TreeError {
     #[error("the tree has no leaf number {0}")]
     NoLeaf(u64),
     /// The files do not match the claimed root.
-    #[error("{}: too corrupt to prove the claimed leaves; check the disk", .0.display())]
+    #[error("{}: cannot prove the claimed leaves because the file is corrupt; check the disk", .0.display())]
     Damaged(PathBuf),
     /// The total value of the relays overflows an amount.
     #[error(transparent)]
