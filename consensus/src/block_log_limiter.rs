@@ -14,7 +14,8 @@ pub(crate) struct BlockLogLimiter {
 const BLOCKS_LOGGED_MAX: u32 = 5;
 
 impl BlockLogLimiter {
-    /// Whether to log another block, and how many were suppressed before. `now` is the time since a fixed moment.
+    /// Returns the number of previously suppressed lines if another block may be logged, or `None` otherwise. `now` is
+    /// the time elapsed since a fixed reference point.
     pub(crate) fn admit(&mut self, now: Duration) -> Option<u64> {
         if now.saturating_sub(self.since) >= Duration::from_secs(1) {
             (self.since, self.logged) = (now, 0);

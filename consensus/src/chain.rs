@@ -75,7 +75,7 @@ pub trait Chain: Send + Sync {
         ChainLoad::default()
     }
 
-    /// State of a BFT member; none for other consensus types.
+    /// Returns the state of a BFT member, or `None` for other consensus types.
     fn bft(&self) -> Option<BftState> {
         None
     }
@@ -220,9 +220,9 @@ pub struct ClusterStatus {
     pub leader: Option<ConsenterId>,
     /// Members that the leader has recently heard from, itself included; empty while unknown.
     pub active: Vec<ConsenterId>,
-    /// Without a leader: the number of members that this one has recently heard from, itself included.
+    /// While there is no leader, the number of members that this member has recently heard from, including itself.
     pub answering: Option<usize>,
-    /// Why the channel cannot order now, for operators; none while it can.
+    /// An explanation for operators of why the channel cannot order blocks, or `None` if it can.
     pub trouble: Option<String>,
 }
 

@@ -106,8 +106,9 @@ pub trait MetadataValidator: Send + Sync {
         Ok(())
     }
 
-    /// Replaces [`validate_for_ordering`](Self::validate_for_ordering) for a config that another member proposes. Override it
-    /// to omit rules that not all members apply at intake: rejecting a proposal deposes its leader.
+    /// Replaces [`validate_for_ordering`](Self::validate_for_ordering) for a config that another member proposes.
+    /// Override this method to omit rules that some members do not apply at intake, because rejecting a proposal causes
+    /// its leader to be replaced.
     fn validate_proposal(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         self.validate_for_ordering(change)
     }

@@ -81,7 +81,7 @@ impl Lifecycle {
         }
     }
 
-    /// Fails unless the chain processes messages of other members.
+    /// Returns an error unless the chain is processing messages from other members.
     pub(crate) fn check_running(&self) -> Result<(), ReceiveError> {
         match *self.phase.borrow() {
             Phase::Running | Phase::Halting => Ok(()),

@@ -141,7 +141,8 @@ pub trait Membership: Send + Sync {
         Vec::new()
     }
 
-    /// Describes `own`, one of `members`, for operators. `metadata` is that of the newest block.
+    /// Returns a description of `own`, which is one of `members`, for operators. `metadata` is the consenter metadata
+    /// of the newest block.
     fn describe(&self, own: &Member, members: &[Member], _metadata: &ConsenterMetadata) -> String {
         let ids: Vec<_> = members.iter().map(|member| member.id.0).collect();
         format!("consenter {} of {ids:?}", own.id)

@@ -102,7 +102,7 @@ pub struct BftCounts {
     pub expired: u64,
     /// New configs with other members or options.
     pub reconfigured: u64,
-    /// Blocks decided by this member's votes, their envelopes and bytes.
+    /// Number of blocks decided with this member's votes. The next two fields count their envelopes and bytes.
     pub blocks: u64,
     pub transactions: u64,
     pub block_bytes: u64,

@@ -36,7 +36,7 @@ impl Call {
         self.first + self.count as u64
     }
 
-    /// How many of its tickets are `through` or lower.
+    /// Returns how many of this call's tickets are less than or equal to `through`.
     fn count_through(&self, through: TicketId) -> usize {
         let below = (through.0 + 1).saturating_sub(self.first);
         usize::try_from(below).map_or(self.count, |below| below.min(self.count))

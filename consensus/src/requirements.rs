@@ -40,7 +40,8 @@ impl Requirements {
     }
 }
 
-/// Bytes of the newest blocks in which duplicates are recognised. The newest block counts even if it is larger.
+/// Total size in bytes of the newest blocks that are checked for duplicates. The newest block is always included, even
+/// if it exceeds this size.
 pub const HISTORY_BYTES: usize = 16 << 20;
 
 /// Selects the blocks within [`HISTORY_BYTES`], going back from the newest one.

@@ -103,7 +103,7 @@ impl ConsenterTable {
         self.find(kind, |known| Some(&*known.membership))
     }
 
-    /// [`Membership::members`] of the type that `config` names.
+    /// Calls [`Membership::members`] for the consensus type specified in `config`.
     ///
     /// # Errors
     /// Returns an error message if the type is unknown or the members cannot be read.

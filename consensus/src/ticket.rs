@@ -61,7 +61,7 @@ impl Shared {
         self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The outcome at `index`, which must exist; registers for a wake-up first, so none is missed.
+    /// Polls the outcome at `index`, which must exist. Registers the waker first, so that no wake-up is missed.
     fn poll(&self, index: usize, context: &mut Context<'_>) -> Poll<Outcome> {
         self.waker.register(context.waker());
         self.lock()[index].clone().map_or(Poll::Pending, Poll::Ready)

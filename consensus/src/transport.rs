@@ -80,8 +80,8 @@ pub enum MessageKind {
 /// Another member of the channel.
 pub type Peer = Member;
 
-/// Sends messages to the other consenters of a channel. Never blocks or waits. Messages may be lost; those of a kind keep
-/// their order.
+/// Sends messages to the other consenters of a channel. Never blocks or waits. Messages may be lost, but messages of
+/// the same kind keep their order.
 pub trait Transport: Send + Sync {
     /// Replaces the peer set. Connects to new peers, disconnects from removed peers once their queued entries are sent,
     /// and accepts calls only from the new set.

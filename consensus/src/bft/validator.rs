@@ -23,10 +23,10 @@ pub enum BftMetadataError {
     /// The options are invalid.
     #[error(transparent)]
     Options(#[from] BftOptionsError),
-    #[error("the value Orderers lists no consenters")]
+    #[error("the Orderers config value lists no consenters")]
     NoConsenters,
     /// Two consenters share an id, so their signatures cannot be distinguished.
-    #[error("two consenters in the value Orderers have id {id}")]
+    #[error("two consenters in the Orderers config value have id {id}")]
     SharedId { id: u32 },
     /// A node cannot start with consenter id 0.
     #[error("consenter {address} has id 0, but ids begin at 1")]
@@ -114,7 +114,8 @@ fn check_ids(bundle: &Bundle) -> Result<(), BftMetadataError> {
     Ok(())
 }
 
-/// Consenters in the current config are exempt, because otherwise no other config change would be possible.
+/// Rejects new consenters with Ed25519 certificates. Consenters in the current config are exempt, because otherwise no
+/// other config change would be possible.
 fn check_keys(change: &ConfigChange<'_>) -> Result<(), BftMetadataError> {
     let known = change.old.map_or(&[][..], |old| &old.orderer().consenters[..]);
     let is_new = |one: &&Consenter| known.iter().all(|before| before.identity != one.identity);

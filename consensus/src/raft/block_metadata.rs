@@ -20,7 +20,8 @@ pub(super) fn wrap(ConsenterMetadata(value): ConsenterMetadata) -> ConsenterMeta
     ConsenterMetadata(Bytes::from(metadata.encode_to_vec()))
 }
 
-/// The Raft metadata of a block; none if it has none, like a genesis block.
+/// Returns the Raft metadata of a block, or `None` if the block has no such metadata, as is the case for a genesis
+/// block.
 pub fn read_block_metadata(block: &Block) -> Result<Option<BlockMetadata>, StateError> {
     let orderer = orderer_metadata(block)?;
     read(&ConsenterMetadata(orderer.unwrap_or_default().consenter_metadata))

@@ -22,7 +22,7 @@ pub(crate) fn vector(path: &str) -> Bytes {
     Bytes::from(std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display())))
 }
 
-/// An envelope of `bytes` bytes that carries `name`; longer if the name is.
+/// Returns an envelope that contains `name`. Its size is `bytes`, or the length of the name if that is greater.
 pub(crate) fn envelope(name: &str, bytes: usize) -> Envelope {
     let wire = common::Envelope {
         payload: vec![0; bytes.saturating_sub(name.len())].into(),

@@ -84,7 +84,7 @@ impl std::fmt::Debug for SharedWal {
     }
 }
 
-/// The log of a stopped node; none if the node has no log.
+/// The log of a stopped node, or `None` if the node has no log.
 pub type StoppedWal = Arc<Option<Result<EngineLog, LogError>>>;
 
 /// Why the log was not read or written.

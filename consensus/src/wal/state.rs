@@ -31,7 +31,8 @@ pub struct LogState {
 }
 
 impl LogState {
-    /// The recorded participants; unknown if a version that does not record them has advanced the term.
+    /// Returns the recorded participants. They are treated as unknown if the term was advanced by a version that does
+    /// not record participants.
     pub fn known(&self) -> TakenPart {
         if self.taken_part.term == self.hard_state.term {
             return self.taken_part.clone();
@@ -201,7 +202,7 @@ impl Default for TakenPart {
 pub struct RetiredLogOrigin {
     /// Hash of the genesis block's header.
     pub genesis: Hash,
-    /// Hash of block 1's header; none if there was none yet.
+    /// Hash of block 1's header, or `None` if block 1 did not exist yet.
     pub first: Option<Hash>,
     /// Consensus metadata of the last config, which lists the other members.
     pub members: Bytes,
@@ -242,7 +243,8 @@ pub struct SavedEnvelope {
     pub config_seq: ConfigSeq,
     /// The forwarding number in that term, if the envelope may need to be retransmitted.
     pub number: Option<u64>,
-    /// The newest block when it was first forwarded to a leader; none if it never was.
+    /// The newest block at the time the envelope was first forwarded to a leader, or `None` if the envelope was never
+    /// forwarded.
     pub forwarded_at: Option<BlockNumber>,
     pub state: EnvelopeState,
 }
@@ -260,7 +262,7 @@ pub enum EnvelopeState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     pub term: u64,
-    /// The candidate that this member voted for; 0: none.
+    /// The candidate that this member voted for, or 0 if it has not voted.
     pub vote: u64,
     /// The highest entry known to be committed.
     pub commit: u64,
@@ -269,7 +271,7 @@ pub struct HardState {
 /// The voters after applying the entry at `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembersAt {
-    /// The entry; 0: none was applied.
+    /// Index of the entry, or 0 if no entry was applied.
     pub index: u64,
     pub voters: Vec<ConsenterId>,
 }
@@ -324,7 +326,7 @@ impl VoterChange {
         }
     }
 
-    /// The same bytes as Fabric's.
+    /// Encodes the change, producing the same bytes as Fabric.
     pub(crate) fn encode(self) -> Bytes {
         let (kind, id) = match self {
             Self::Add(id) => (raftpb::ConfChangeType::AddNode, id),
@@ -378,7 +380,7 @@ impl LogWrite {
         }
     }
 
-    /// The saved envelopes after this write; none if it leaves them unchanged.
+    /// Returns the saved envelopes after this write, or `None` if the write leaves them unchanged.
     pub fn saved_after(&self) -> Option<&SavedEnvelopes> {
         static NONE: SavedEnvelopes = SavedEnvelopes {
             term: 0,

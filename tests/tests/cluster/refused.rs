@@ -125,7 +125,7 @@ impl Field {
 fn refusals(log: &str) -> u64 {
     let is_refusal = |line: &&str| {
         (line.contains("Stream from ") && line.contains(" ended: "))
-            || line.contains("Refused a message of consenter ")
+            || line.contains("Rejected a message from consenter ")
     };
     log.lines().filter(is_refusal).count() as u64
 }

@@ -19,7 +19,7 @@ fn block_signature_must_match_sender_and_block() {
     assert_eq!(refusal(&sign(&proposal, 9), 9), "signer 9 is not a member");
     assert_eq!(
         refusal(&sign(&other, 2), 2),
-        "block signature is for another block"
+        "block signature is for a different block"
     );
 
     let changed = |change: fn(&mut Signature)| {
@@ -27,7 +27,10 @@ fn block_signature_must_match_sender_and_block() {
         change(&mut signature);
         refusal(&signature, signature.signer)
     };
-    assert_eq!(changed(|s| s.signer = 3), "block signature names another signer");
+    assert_eq!(
+        changed(|s| s.signer = 3),
+        "the signer id in the block signature does not match the sender"
+    );
     assert_eq!(
         changed(|s| s.value = Bytes::new()),
         "signature of consenter 2 is not valid"

@@ -21,8 +21,8 @@ use crate::wal::LogWrite;
 #[derive(Debug, PartialEq)]
 #[must_use]
 pub enum Action {
-    /// Write to the log, in order; report [`Event::Persisted`](super::Event::Persisted). Several may be made durable
-    /// by one sync and reported by the last number.
+    /// Write to the log, in order, and report [`Event::Persisted`](super::Event::Persisted). Several writes may share
+    /// one sync and be reported with the last number.
     Persist {
         /// Consecutive write number.
         number: u64,
@@ -117,7 +117,7 @@ pub enum Action {
 /// Events that are written to the process log (`docs/spec/dropin.md` §2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// `Raft leader changed: A -> B`; none is 0.
+    /// `Raft leader changed: A -> B`, where 0 means that there is no leader.
     LeaderChanged {
         from: Option<ConsenterId>,
         to: Option<ConsenterId>,
@@ -133,7 +133,7 @@ pub enum Notice {
     },
     /// The channel is not new: other consenters have blocks.
     ChannelHasBlocks,
-    /// This member has no log, so it refused its vote: it may have forgotten an earlier one.
+    /// This member refused to vote, because it has no log and may have forgotten an earlier vote.
     VoteRefused(ConsenterId),
     /// `N stepped down to follower since quorum is not active`.
     QuorumLost,
@@ -144,7 +144,8 @@ pub enum Notice {
     /// `Store ActiveNodes [..]`: a follower received the list from its leader. Logged for each leader's first list, for
     /// a changed list, and after a membership change.
     ActiveNodesReceived(Vec<ConsenterId>),
-    /// `Current active nodes in cluster are: [..]`: a leader's list is stable; its own id first.
+    /// `Current active nodes in cluster are: [..]`: the leader's list of active members is stable. The leader's own id
+    /// is listed first.
     ActiveNodes(Vec<ConsenterId>),
     /// `Received msg to N, my ID is probably wrong due to out of date, cowardly halting`.
     AddressedAs(ConsenterId),
@@ -165,7 +166,7 @@ pub enum Notice {
         count: usize,
         reason: String,
     },
-    /// Leadership transfer, because this member stops or is changed by a pending config.
+    /// This member is transferring leadership, because it is stopping or a pending config changes its membership.
     TransferringLeadership {
         to: ConsenterId,
     },

@@ -48,8 +48,8 @@ impl ActiveList {
         self.repeats_notice = true;
     }
 
-    /// Whether to send the list in this tick: when it is stable, and has changed or was last sent `pause` ticks ago. It
-    /// is repeated because a restarted follower has lost it.
+    /// Returns whether to send the list in this tick. The list is sent when it is stable and has either changed or was
+    /// last sent `pause` ticks ago. It is resent because a follower loses it on restart.
     fn is_due(&mut self, list: Vec<ConsenterId>, now: u64, pause: u64) -> bool {
         if list != self.now {
             self.now = list;

@@ -24,8 +24,9 @@
 //! | `halt`, `eviction` | deadlines of a graceful shutdown, and of a removed member |
 //! | `invariants` | runtime checks of raft's safety rules |
 //!
-//! `RaftCore` coordinates the parts: here ([`event`]s in, [`action`]s out), and in `open` (startup), `io` (messages and
-//! log writes), `ledger` (blocks and configs), `shutdown` and `status` (read-only queries).
+//! `RaftCore` coordinates the parts. This file turns [`event`]s into [`action`]s. The other coordinating modules are
+//! `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `shutdown` and `status` (read-only
+//! queries).
 
 use protos::ChannelId;
 
@@ -218,8 +219,8 @@ impl RaftCore {
             self.become_voter(ctx);
             self.drop_removed_voter(ctx);
             self.campaign_if_single();
-            // The leader's queue must exist before envelopes are forwarded, and its notice precedes that of accepting
-            // requests.
+            // The leader's queue must exist before envelopes are forwarded, and the leader change must be logged before
+            // the notice that requests are accepted.
             self.leadership.follow_role(view!(self), ctx);
             self.track_leader(ctx);
             // Invalid envelopes are dropped before forwarding, and the leader's queue is filled before it cuts.
@@ -236,7 +237,7 @@ impl RaftCore {
             }
             self.check_invariants(ctx);
             if !self.state.is_active() {
-                break; // nothing that depends on it may be sent
+                break; // nothing that depends on the invalid state may be sent
             }
             // Last, so that one write covers all steps above. Newly committed entries are applied in the next round.
             self.process_ready(ctx);
@@ -362,9 +363,9 @@ impl RaftCore {
         }
     }
 
-    /// Drops a voter that the config has removed but raft has not, if no leader can be elected: that member may have
-    /// stopped already. The committed config block substitutes for the missing change (ADR 017), which the next leader
-    /// proposes first.
+    /// If no leader can be elected, drops a voter that the config has removed but raft still lists, because that member
+    /// may already have stopped. The committed config block substitutes for the missing membership change (ADR 017),
+    /// which the next leader proposes first.
     fn drop_removed_voter(&mut self, ctx: &mut StepContext<'_>) {
         let members = self.members.ids();
         let mut removed = self.node.voters().iter().filter(|id| !members.contains(id));

@@ -16,8 +16,8 @@ use crate::transport::Peer;
 pub(super) struct PeerTracker {
     /// None before the first [`Action::SetPeers`].
     peers: Option<Vec<Peer>>,
-    /// Until this tick, members with replaced certificates are contacted with the old ones: they may not have the new
-    /// config yet.
+    /// Until this tick, members whose certificates were replaced are contacted with their old certificates, because
+    /// they may not have the new config yet.
     old_until: u64,
     /// Tick of the last message from each member.
     last_seen: BTreeMap<ConsenterId, u64>,
@@ -55,7 +55,7 @@ impl PeerTracker {
         }
     }
 
-    /// Follows raft's leader. Returns whether it has changed.
+    /// Updates the tracked leader from raft. Returns whether the leader has changed.
     pub(super) fn follow(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> bool {
         let (from, to) = (self.leader, view.node.leader());
         if from == to {
@@ -138,8 +138,8 @@ impl PeerTracker {
         fit.max_by_key(|id| (view.node.matched(*id), std::cmp::Reverse(*id)))
     }
 
-    /// Compares ledgers, from time to time, with a member whose messages contradict committed entries: the channel may
-    /// have forked.
+    /// Periodically compares this node's ledger with the ledger of a member whose messages contradict committed
+    /// entries, because the channel may have forked.
     pub(super) fn suspect_fork(&mut self, view: View<'_>, member: ConsenterId, ctx: &mut StepContext<'_>) {
         let (now, interval) = (view.clock.now, 4 * view.clock.election);
         let is_due = self.compared_at.is_none_or(|at| now - at >= interval);

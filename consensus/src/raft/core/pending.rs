@@ -1,7 +1,7 @@
 //! `PendingQueue`: accepted envelopes that were not yet seen in a block, in order of arrival.
 //!
-//! They are matched with block entries by hash and bytes, the oldest of equal ones first. Config envelopes are matched
-//! by the update in them, since each leader wraps it again.
+//! Envelopes are matched with block entries by hash and content. Among identical envelopes, the oldest is matched
+//! first. Config envelopes are matched by the update that they contain, because each leader wraps the update again.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hasher};
@@ -246,10 +246,11 @@ impl PendingQueue {
         hasher.finish()
     }
 
-    /// Removes envelopes older than `bound` ticks. Returns the tickets of forwarded ones, and of the others.
+    /// Removes envelopes older than `bound` ticks. Returns two lists of tickets: one for the envelopes that were
+    /// forwarded, and one for the rest.
     fn take_late(&mut self, now: u64, bound: u64) -> [Vec<Option<TicketId>>; 2] {
         let is_late = |waiting: &PendingEnvelope| waiting.since.is_some_and(|since| now - since > bound);
-        // Sorted by age, except restored ones.
+        // The queue is sorted by age, except for restored envelopes.
         let is_old = |(_, waiting): &(Arrival, &PendingEnvelope)| waiting.since.is_none() || is_late(waiting);
         let old = self.iter().take_while(is_old);
         let late: Vec<_> = old

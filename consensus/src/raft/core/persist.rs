@@ -6,7 +6,7 @@ use super::seen_members::SeenMembers;
 use crate::raft::wire::Outgoing;
 use crate::wal::{Checkpoint, HardState, Identity, LogWrite};
 
-/// Numbers log writes, and holds messages until these are durable.
+/// Assigns numbers to log writes, and holds back messages until the writes that they depend on are durable.
 #[derive(Debug, Default)]
 pub(super) struct LogWrites {
     issued: u64,

@@ -46,7 +46,7 @@ impl Refusals {
         is_due
     }
 
-    /// Counts a rejected message, and logs the first ones.
+    /// Counts a rejected message, and logs it unless the limit for this tick has been reached.
     pub(super) fn refuse(
         &mut self,
         view: View<'_>,

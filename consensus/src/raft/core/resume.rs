@@ -22,13 +22,13 @@ pub(super) enum LogLoss {
     Gap(u64),
     #[error("the log is empty")]
     Empty,
-    #[error("the log ends with entry {last}, entry {commit} was known to be committed")]
+    #[error("the log ends at entry {last}, but entry {commit} was known to be committed")]
     BehindCommit { last: u64, commit: u64 },
-    #[error("the log ends with entry {last}, the ledger with the block of entry {written}")]
+    #[error("the log ends at entry {last}, but the ledger contains the block from entry {written}")]
     BehindLedger { last: u64, written: u64 },
-    #[error("the leader presumes entry {commit} of the log, the last one here is {last}")]
+    #[error("the leader's commit index is {commit}, but the local log ends at entry {last}")]
     BehindLeader { last: u64, commit: u64 },
-    #[error("entry {0} of the log is not the block that the ledger has from it")]
+    #[error("log entry {0} does not match the corresponding block in the ledger")]
     OtherBlock(u64),
 }
 
@@ -107,7 +107,8 @@ fn applied(log: &LogState) -> (u64, &[ConsenterId]) {
     }
 }
 
-/// The newest block at or before an entry; none if the log is complete, so that no snapshot is needed.
+/// Returns the newest block at or before entry `index`, or `None` if there is no such block, in which case no snapshot
+/// is needed.
 fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
     let is_block = |entry: &&LogEntry| entry.kind == EntryKind::Normal && !entry.data.is_empty();
     let through = log.entries.iter().filter(|entry| entry.index <= index);
@@ -212,8 +213,8 @@ fn missing_part(
     is_other.then_some(LogLoss::OtherBlock(written))
 }
 
-/// Whether the entry named by the ledger's newest block is that block or an earlier one: a config block may name the
-/// entry of the block before it (`docs/spec/wire.md` §8).
+/// Whether the log entry that the ledger's newest block refers to contains that block or an earlier block. A config
+/// block may refer to the entry of the preceding block (`docs/spec/wire.md` §8).
 fn is_tip_at(tip: &Tip, base: LogPosition, entries: &[LogEntry]) -> bool {
     let at = tip.metadata.raft_index.checked_sub(base.index + 1);
     let entry = at.and_then(|at| entries.get(usize::try_from(at).ok()?));

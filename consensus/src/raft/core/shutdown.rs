@@ -48,7 +48,7 @@ impl RaftCore {
         }
     }
 
-    /// Stops the core once nothing is pending and leadership has been transferred or cannot be.
+    /// Stops the core once nothing is pending and leadership has either been transferred or cannot be transferred.
     pub(super) fn end_if_finished(&mut self, ctx: &mut StepContext<'_>) {
         if self.state != RunState::Halting {
             return;

@@ -13,7 +13,7 @@ const PENDING_BYTES_MAX: usize = 16 << 20;
 /// The limit for a single member, which waits only for its own disk: one batch is being filled, one synced and one
 /// queued. More would only add latency.
 ///
-/// A limit in bytes, not in time: slow disks need larger batches.
+/// The limit is in bytes rather than time, because slow disks need larger batches.
 const PENDING_ALONE_BYTES_MAX: usize = 8 << 20;
 
 /// Whether the chain accepts submissions.
@@ -144,8 +144,9 @@ impl RaftCore {
         }
         if let Some(from) = self.voting.refused_vote() {
             return Some(format!(
-                "this member has no log and may have forgotten an earlier vote, so it refused its vote to {}: start the \
-                 consenters that are down; once there is a leader, remove this member from the channel and add it again",
+                "this member has no log and may have forgotten an earlier vote, so it refused to vote for \
+                 {}: start the consenters that are down; once there is a leader, remove this member from the \
+                 channel and add it again",
                 self.members.name(from)
             ));
         }

@@ -266,7 +266,8 @@ fn fields_of_value_zero_are_written() {
     assert_eq!(message, expected);
 }
 
-/// etcd raft 3.5, which is in Fabric v2.5.0 to v2.5.15 and v3.0.0 to v3.1.4, has no message without a snapshot.
+/// etcd raft 3.5, which is used by Fabric v2.5.0 to v2.5.15 and v3.0.0 to v3.1.4, includes a snapshot field in every
+/// message.
 #[test]
 fn commit_index_is_read_despite_empty_snapshot() {
     const EMPTY_SNAPSHOT: &[u8] = b"\x4a\x0a\x12\x08\x0a\x02\x28\x00\x10\x00\x18\x00";
@@ -376,15 +377,9 @@ fn decreasing_and_future_entry_terms_are_refused() {
 #[test]
 fn non_consecutive_blocks_are_refused() {
     let skipped = append(vec![entry(7, 2, 5)]);
-    assert_eq!(
-        refusal(&skipped),
-        "entry 7 has block 5, but block 4 should follow"
-    );
+    assert_eq!(refusal(&skipped), "entry 7 contains block 5, expected block 4");
     let replayed = append(vec![entry(7, 2, 4), entry(8, 2, 4)]);
-    assert_eq!(
-        refusal(&replayed),
-        "entry 8 has block 4, but block 5 should follow"
-    );
+    assert_eq!(refusal(&replayed), "entry 8 contains block 4, expected block 5");
 }
 
 #[test]
@@ -414,7 +409,7 @@ fn only_single_voter_changes_are_accepted() {
         let append = append(vec![change_entry(kind, id)]);
         assert_eq!(
             refusal(&append),
-            "entry 7 is not a membership change of one member"
+            "entry 7 is not a valid single-member configuration change"
         );
     }
     for kind in [2, 7] {
@@ -576,15 +571,15 @@ fn malformed_snapshots_are_refused() {
         (Some(learners), "snapshot has an unfinished membership change"),
         (
             Some(snapshot(&[])),
-            "snapshot has missing voters, duplicates, or voters without id",
+            "snapshot has an empty voter list, duplicate voters, or a voter with id 0",
         ),
         (
             Some(snapshot(&[1, 1])),
-            "snapshot has missing voters, duplicates, or voters without id",
+            "snapshot has an empty voter list, duplicate voters, or a voter with id 0",
         ),
         (
             Some(snapshot(&[0, 1])),
-            "snapshot has missing voters, duplicates, or voters without id",
+            "snapshot has an empty voter list, duplicate voters, or a voter with id 0",
         ),
     ] {
         assert_eq!(refusal(&snap(state)), expected);

@@ -325,7 +325,7 @@ impl SoloCore {
         }
     }
 
-    /// Blocks in flight may or may not be in the ledger; pending envelopes are in no block.
+    /// Fails the chain. In-flight blocks may or may not be in the ledger, and pending envelopes are not in any block.
     fn fail(&mut self, error: WriteError, actions: &mut Vec<Action>) {
         if let Some(last) = self.in_flight.back() {
             let reason = error.to_string();

@@ -17,8 +17,8 @@ use crate::solo::SOLO;
 use crate::support::{BatchConfig, ConsenterSupport, Keys, Revalidate, RevalidateError, WriteError};
 use crate::testing::{envelope, name};
 
-/// Batches of three or 1000 bytes, 2 s of timeout, genesis block only. A config whose name begins with `raft` gives the
-/// channel another consensus type.
+/// A fake support that starts with only the genesis block. Batches are limited to three envelopes or 1000 bytes, with a
+/// 2 s timeout. A config whose name begins with `raft` changes the channel's consensus type.
 pub(super) struct FakeSupport {
     channel: ChannelId,
     state: Mutex<State>,

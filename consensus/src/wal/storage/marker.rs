@@ -80,9 +80,9 @@ impl Marker {
         }
     }
 
-    /// Users cannot set the time of an inode's last change, nor on Linux its creation time, so one match is enough. The
-    /// former does not survive `chown`; btrfs before Linux 6.17 may lose the latter in a power cut; and some file
-    /// systems assign new inode numbers at each mount.
+    /// Whether two markers are the same file. Users cannot set the inode change time, or the creation time on Linux, so
+    /// one matching timestamp is enough. The change time does not survive `chown`, btrfs before Linux 6.17 may lose the
+    /// creation time in a power failure, and some file systems assign new inode numbers at each mount.
     fn is_same(self, found: Self) -> bool {
         if self.changed != 0 && self.changed == found.changed {
             return true;
@@ -184,8 +184,8 @@ impl EngineLog {
         }
     }
 
-    /// Accepts a copy as the original, so its members vote again: for folders that were moved or restored without later
-    /// changes. Returns the affected channels.
+    /// Accepts a copied log as the original, so that this node votes again. Intended for directories that were moved or
+    /// restored without later changes to the original. Returns the affected channels.
     pub fn accept_copy(&self) -> Result<Vec<ChannelId>, LogError> {
         let (mut batch, channels) = self.rewrite_identities(Identity::accepted)?;
         self.state().commit(&self.engine, &self.folder, &mut batch)?;

@@ -82,7 +82,7 @@ const TABLE: u64 = 1;
 const NEXT: &[u8] = b"next";
 const CHANNEL: &[u8] = b"channel/";
 const BOUNDS: &[u8] = b"bounds";
-/// Index of the latest checkpoint; 0 if there is no valid checkpoint.
+/// Name of the record that holds the index of the latest checkpoint, or 0 if there is no valid checkpoint.
 const CHECKPOINT: &[u8] = b"checkpoint";
 /// The only entry in the group of a checkpoint.
 const CHECKPOINT_INDEX: u64 = 1;

@@ -109,7 +109,7 @@ fn checkpoint(index: u64) -> Checkpoint {
     }
 }
 
-/// A leader's checkpoint.
+/// Returns a write that installs a checkpoint received from a leader.
 fn reset(index: u64) -> LogWrite {
     LogWrite {
         checkpoint: Some(checkpoint(index)),

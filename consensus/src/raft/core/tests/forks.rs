@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::*;
 
-/// Creates a fork: two of three members order `blocks` other blocks, and the third returns with the history that it had
-/// committed with one of them. Returns that member and the leader of the others.
+/// Creates a fork. Two of the three members order `blocks` different blocks, and then the third member returns with the
+/// history that it had committed together with one of them. Returns the third member and the leader of the other two.
 fn forked(blocks: usize) -> (World, u64, u64) {
     let mut world = World::running(&[1, 2, 3]);
     let first = world.leader().unwrap();
