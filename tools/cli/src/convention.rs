@@ -17,7 +17,7 @@ use crate::{Failure, output};
 
 const JSON: &str = "json";
 
-/// Each conventional flag, with the other flags and the positional arguments that have its meaning.
+/// Each conventional flag, with the other flags and positional arguments that mean the same thing.
 const SYNONYMS: [(&str, &[&str]); 4] = [
     ("config", &["connection", "settings"]),
     ("channel", &["channelID", "channel_id", "channels"]),
@@ -54,7 +54,7 @@ pub fn parse<P: Parser>(usage_status: u8) -> Result<P, ExitCode> {
             output::set_json(true);
             return usage_failure(&error).with_status(usage_status).report("error");
         }
-        let _ = error.print(); // nowhere left to report to
+        let _ = error.print(); // a failure to print cannot be reported anywhere
         ExitCode::from(if error.use_stderr() { usage_status } else { 0 })
     })
 }
@@ -77,7 +77,7 @@ fn usage_failure(error: &clap::Error) -> Failure {
     Failure::usage(one_line(cause.trim_start_matches("error: "))).hint(one_line(advice))
 }
 
-/// For tests: the commands of `program` that break the convention, each with the flag that it lacks.
+/// Test helper: returns the commands of `program` that violate the convention, each with its missing flag.
 pub fn violations(mut program: Command) -> Vec<String> {
     program = program.disable_help_subcommand(true);
     program.build();

@@ -173,7 +173,7 @@ pub enum Reason {
         type_name: String,
     },
     /// Two members refer to the same field.
-    #[error("this field is given twice, under both of its names")]
+    #[error("this field is specified twice, under both of its names")]
     Twice,
     /// Two members of the same oneof are set.
     #[error("conflicts with {0}: only one of them can be set")]

@@ -110,7 +110,8 @@ impl Show<'_> {
         shown.collect::<Result<_, _>>().map(Json::List)
     }
 
-    /// Shows an item of a list or map, and writes it immediately: its text is much smaller than its tree.
+    /// Converts an item of a list or map and formats it immediately, because the formatted text uses much less memory
+    /// than the JSON tree.
     fn item(
         self,
         item: &Value,

@@ -49,7 +49,7 @@ fn errors_name_member_and_reason() {
         (
             "common.BlockHeader",
             r#"{"data_hash":"","dataHash":""}"#,
-            "/data_hash: this field is given twice, under both of its names",
+            "/data_hash: this field is specified twice, under both of its names",
         ),
         (
             "common.ImplicitMetaPolicy",

@@ -22,7 +22,8 @@ pub(super) enum Json {
     List(Vec<Json>),
     /// Sorted by key in byte order, which is also the output order.
     Object(BTreeMap<String, Json>),
-    /// The text of a value, without the indentation of its position. Never the result of parsing.
+    /// An already formatted value, without the indentation for its position in the document. The parser never produces
+    /// this variant.
     Written(String),
 }
 
@@ -275,7 +276,7 @@ pub(super) fn write(json: &Json) -> String {
     write_nested(json) + "\n"
 }
 
-/// The content of a [`Json::Written`].
+/// Formats `json` as the content of a [`Json::Written`].
 pub(super) fn write_nested(json: &Json) -> String {
     let mut out = String::new();
     write_value(&mut out, json, 0);

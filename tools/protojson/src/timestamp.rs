@@ -112,7 +112,8 @@ fn month_days(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Days since 1970 of a date. Years begin in March here, so that a leap day is the last of its year.
+/// Returns the number of days from 1970-01-01 to a date. The calculation starts each year in March, so that a leap day
+/// is the last day of its year.
 fn days(year: i64, month: i64, day: i64) -> i64 {
     let (year, month) = if month > 2 {
         (year, month - 3)

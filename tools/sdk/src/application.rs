@@ -58,8 +58,8 @@ impl Client {
     /// Reads only from orderers that are currently ordering the channel, and waits while there are none. Use this if
     /// the application draws conclusions from the *absence* of a transaction.
     ///
-    /// By default, such orderers are preferred. If there are none, for example without a majority, blocks come from any
-    /// orderer, which may lack the newest ones ([`Blocks::may_be_stale`]).
+    /// By default, orderers that are ordering the channel are only preferred. If there are none, for example because a
+    /// majority is down, blocks are read from any orderer, which may lack the newest blocks ([`Blocks::may_be_stale`]).
     #[must_use]
     pub fn without_stale_reads(mut self) -> Self {
         self.stale_reads = StaleReads::Never;
@@ -83,7 +83,8 @@ impl Client {
         self.submissions.send(data.into()).await
     }
 
-    /// Submits a prebuilt envelope. The caller has to check whether it is committed, and to send it again if not.
+    /// Submits a prebuilt envelope. The caller must check whether the envelope was committed, and resend it if
+    /// necessary.
     pub async fn send_envelope(&self, envelope: &SignedEnvelope) -> Result<(), Error> {
         self.submissions.send_envelope(envelope, Arc::default()).await
     }
@@ -109,7 +110,7 @@ impl Client {
         }
     }
 
-    /// Opens a stream to all orderers of a BFT channel; none for a channel of another type.
+    /// Opens a stream to all orderers of a BFT channel. Returns `None` for other consensus types.
     ///
     /// At level [`Committed`](Acknowledge::Committed), more than f members must respond. If the connection file lists
     /// too few for that, an envelope is acknowledged once it is in a block signed by a quorum.
@@ -170,8 +171,9 @@ impl Client {
         &self.channel.signer
     }
 
-    /// Follows the transactions of the channel from `start` on. Switches to another orderer when one fails or stalls, and to
-    /// one that orders the channel as soon as there is one.
+    /// Follows the channel's transactions, beginning at `start`. Switches to another orderer when the current orderer
+    /// fails or stalls. If the current orderer is not ordering the channel, switches to an active orderer as soon as
+    /// one is available.
     pub async fn follow(&self, start: Start) -> Result<Transactions, Error> {
         Transactions::open(self.channel.clone(), start, self.stale_reads).await
     }

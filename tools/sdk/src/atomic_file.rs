@@ -21,7 +21,7 @@ impl AtomicFile {
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(suffix);
         let temporary = target.with_file_name(name);
-        let _ = fs::remove_file(&temporary); // a relevant error recurs when the file is created
+        let _ = fs::remove_file(&temporary); // any relevant error is reported when the file is created below
         let mut options = OpenOptions::new();
         Ok(Self {
             file: options.write(true).create_new(true).mode(mode).open(&temporary)?,

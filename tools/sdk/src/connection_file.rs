@@ -131,10 +131,10 @@ pub enum ConnectionFileError {
         source: protos::id::ChannelIdError,
     },
     /// No orderer is specified, or no orderer has an admin address.
-    #[error("no {0} is given")]
+    #[error("no {0} is specified")]
     NoAddress(&'static str),
     /// A certificate without its key, or a key without its certificate.
-    #[error("a TLS client certificate and its key must be given together")]
+    #[error("a TLS client certificate and its key must be specified together")]
     HalfPair,
     /// An address is invalid.
     #[error(transparent)]

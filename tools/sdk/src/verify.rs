@@ -26,7 +26,7 @@ pub struct ChainVerifier {
 }
 
 impl ChainVerifier {
-    /// Starts with block 0, which is trusted: its config has the signers of the next blocks.
+    /// Creates a verifier from the trusted genesis block, whose config defines the signers of the following blocks.
     pub fn from_genesis(genesis: &SealedBlock) -> Result<Self, VerifyError> {
         let mut chain = chain_verify::ChainVerifier::default();
         let number = genesis.number();
@@ -35,7 +35,8 @@ impl ChainVerifier {
         Ok(Self { chain, config })
     }
 
-    /// Starts after `previous`, with the config in the block `config`. Both are trusted.
+    /// Creates a verifier that starts after block `previous` and uses the config in block `config`. Both blocks are
+    /// trusted.
     pub fn after(previous: &SealedBlock, config: &SealedBlock) -> Result<Self, VerifyError> {
         let (block, number) = (config.decode()?, config.number());
         verify_content(&block)?;

@@ -36,7 +36,8 @@ pub enum FillError {
     /// There was no new block for some time.
     #[error("the node has sent no block for {} s", SILENCE_MAX.as_secs())]
     Silent,
-    /// The index was emptied: the node has another chain, or has deleted the next block. Call again.
+    /// The index was cleared because the node has a different chain or has pruned the next block. Repeat the call to
+    /// rebuild the index.
     #[error("the index is being rebuilt because the node has different blocks")]
     Emptied,
 }
@@ -117,7 +118,8 @@ pub async fn catch_up(
     }
 }
 
-/// The first block to request. Empties the index if its newest block that the node also has differs from the node's.
+/// Returns the first block to request. Clears the index if the index and the node differ at the highest block number
+/// that both have.
 async fn resume_at(index: &Arc<TransactionIndex>, reader: &BlockReader) -> Result<u64, FillError> {
     let Some((_, next)) = range(index).await? else {
         return Ok(first_block(reader).await?);
@@ -125,7 +127,7 @@ async fn resume_at(index: &Arc<TransactionIndex>, reader: &BlockReader) -> Resul
     let mut shared = one(reader, Position::Newest).await?;
     if shared.height().0 > next {
         shared = match one(reader, Position::Number(BlockNumber(next - 1))).await {
-            // Pruned. The link of the next block is still checked.
+            // The block is pruned. The hash link of the next block is still checked.
             Err(DeliverError::Refused { status: NOT_FOUND }) => return Ok(next),
             block => block?,
         };
@@ -259,7 +261,7 @@ impl Batch {
         }
     }
 
-    /// Writes the blocks, and returns the number of the next one; none if there was nothing to write.
+    /// Writes the blocks and returns the next block number, or `None` if there was nothing to write.
     async fn write(&mut self, index: &Arc<TransactionIndex>) -> Result<Option<u64>, IndexError> {
         let Self { blocks, .. } = std::mem::take(self);
         let Some(last) = blocks.last() else {

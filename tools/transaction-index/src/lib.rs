@@ -58,7 +58,7 @@ pub struct TransactionIndex {
 #[derive(Debug, thiserror::Error)]
 pub enum IndexError {
     /// The file cannot be read or written.
-    #[error("the index {}: {source}", path.display())]
+    #[error("cannot open the index {}: {source}", path.display())]
     File {
         /// The file or its folder.
         path: PathBuf,
@@ -69,7 +69,7 @@ pub enum IndexError {
     #[error("transaction index: {0}")]
     Database(Box<redb::Error>),
     /// A block does not link to the one before it in the index.
-    #[error("block {number} does not have the hash of the block before it")]
+    #[error("block {number} does not contain the hash of the previous block")]
     BrokenLink {
         /// Number of the block.
         number: u64,
@@ -212,7 +212,7 @@ impl TransactionIndex {
         Ok(Self { database })
     }
 
-    /// The first block, and the one after the newest; none if there is no block yet.
+    /// Returns the half-open range of indexed block numbers, or `None` if the index is empty.
     pub fn range(&self) -> Result<Option<(u64, u64)>, IndexError> {
         let blocks = self.database.begin_read()?.open_table(BLOCKS)?;
         let first = blocks.first()?.map(|(number, _)| number.value());
@@ -247,7 +247,7 @@ impl TransactionIndex {
                 );
                 tip = Some((summary.number, summary.hash.clone()));
             }
-            // Sorted like the table, since neighbours share a page.
+            // Insert in key order, because adjacent keys share a database page.
             new_places.sort_unstable();
             let mut places = write.open_table(PLACES)?;
             for (id, place) in new_places {

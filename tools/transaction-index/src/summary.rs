@@ -18,7 +18,7 @@ const NAME_CHARS_MAX: usize = 128;
 
 /// The type of an envelope that cannot be read.
 const UNREADABLE: &str = "unreadable";
-/// Counts the types above [`NAMES_MAX`].
+/// The name under which envelope types are counted once a block has more than [`NAMES_MAX`] types.
 const OTHER: &str = "other";
 
 /// A block without its envelopes.

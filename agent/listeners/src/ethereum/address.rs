@@ -8,7 +8,7 @@ const DIGITS: usize = 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// The text is not `0x` followed by 40 hexadecimal digits.
-    #[error("an Ethereum address is 0x and 40 hexadecimal digits")]
+    #[error("an Ethereum address must be 0x followed by 40 hexadecimal digits")]
     Form,
     /// The checksum in the capital letters does not match the digits.
     #[error("its checksum is wrong, so it is probably mistyped; next: copy the address again")]

@@ -73,8 +73,8 @@ impl FundsCheck {
     }
 }
 
-/// Whether the previous check found a shortfall. A single one is harmless: other voters may have read a newer block and
-/// credited a deposit from it.
+/// Whether the previous check found a shortfall. A single shortfall is harmless, because other voters may have read a
+/// newer block and credited a deposit from that block.
 #[derive(Debug, Default)]
 struct Shortfall(bool);
 

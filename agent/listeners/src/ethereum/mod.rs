@@ -76,8 +76,8 @@ pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>)
 /// Signs new voter lists for the contract until it is cancelled. `service` comes from
 /// [`Listeners::service`](services::listeners::Listeners::service), with the settings of this listener.
 ///
-/// The listener does this itself while its organisation is a voter. A binary must also run this function, because a
-/// removed voter has to sign the next list: the contract accepts a list only with enough signatures from the previous
+/// The listener signs the lists itself while its organisation is a voter. A binary must also run this function, because
+/// a removed voter has to sign the next list: the contract accepts a list only with enough signatures from the previous
 /// voters.
 pub async fn sign_lists(ct: Ct, service: Service) -> Result<(), ListenError> {
     let run = async {

@@ -103,7 +103,7 @@ impl Partner {
             return self.ask(random, member);
         };
         let is_final = canonical::<LedgerState>(&newest.state).is_some_and(|state| state.r#final);
-        // After a void, it is worth trying the refused state.
+        // After a void, try the refused state again.
         let before = recent.iter().rev().nth(usize::from(newest.is_void));
         let signed = before.filter(|_| random.random_bool(0.5)).unwrap_or(newest);
         match random.random_range(0..100) {

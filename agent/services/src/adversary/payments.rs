@@ -296,7 +296,7 @@ impl Episode {
         let id = self.lines[at].member.id();
         match self.world.random.random_range(0..100) {
             0..45 => {
-                // Not always immediately, or there would be few payments.
+                // Sometimes delay the registration; otherwise the episode would contain few payments.
                 if self.dispute(at).is_some() || self.world.random.random_bool(0.25) {
                     self.show(at);
                 }

@@ -215,7 +215,8 @@ impl World {
         }
     }
 
-    /// Starts the next beat. Its first block prunes closed ids, so that no later block appears to do so.
+    /// Starts the next beat. Closed ids are pruned in the beat's first block, so that the pruning is not attributed to
+    /// a later block.
     pub(super) fn tick(&mut self) {
         let next = self.beat() + 1;
         self.chain.wait_until(next);

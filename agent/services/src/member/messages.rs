@@ -14,7 +14,8 @@ use state::modules::{Rules, setup};
 use state::store::{Store, StoreError, View};
 use state::wire::setup::Setup;
 
-/// Maximum size of an application's message. Its envelope fits the size that every channel with agents must accept.
+/// Maximum size of an application's message. The resulting envelope is within the size that every channel with agents
+/// must accept.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of pending application messages. They are held in memory and on disk, and are resent repeatedly.
 const OPEN_MAX: usize = 1000;
@@ -23,18 +24,19 @@ const ENVELOPE_BYTES: usize = 4 << 10;
 /// Prefix of the submission keys of application messages.
 const KEYS: &[u8] = b"application/";
 
-/// An error that prevented a message from getting a result code. The message can still be ordered only after
-/// [`Open`](Self::Open) and [`Store`](Self::Store).
+/// An error that prevented a message from receiving a result code. After [`Open`](Self::Open) or
+/// [`Store`](Self::Store), the message may still be ordered; after any other error it will not be.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MessageError {
-    /// Such a message would act for the organisation while bypassing the agent's checks and limits.
+    /// A raw message to a built-in module would act for the organisation while bypassing the agent's checks and limits.
     #[error("`{0}` is a built-in module and does not accept raw messages; use the agent's calls for it")]
     BuiltIn(String),
     #[error("the channel's setup has no module `{0}`; `ordain-agent setup show` lists its modules")]
     NotInSetup(String),
     #[error(
-        "this binary lacks the version of `{0}` that the channel's setup names; install one that includes it"
+        "this binary does not include the version of `{0}` that the channel's setup requires; install a \
+         binary that includes that version"
     )]
     NotInProgram(String),
     #[error("the message has {bytes} bytes, but this channel allows at most {max}")]
@@ -50,7 +52,7 @@ pub enum MessageError {
          wait for its result"
     )]
     Open,
-    #[error("no such payment channel is watched; start watching it first")]
+    #[error("the payment channel is not being watched; start watching it first")]
     NotWatched,
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -159,8 +161,8 @@ impl Iterator for ModuleRecords {
     }
 }
 
-/// Accepts only a custom module of this binary: no app or other setup entry, and no name that the fold would interpret
-/// as another module.
+/// Checks that `module` is a custom module of this binary. Rejects apps, other setup entries, and names that the fold
+/// would interpret as a different module.
 fn check_module(rules: &Rules, setup: &Setup, module: &str) -> Result<(), MessageError> {
     let named = |setup: &Setup| {
         let found = setup.modules.iter().find(|listed| listed.name == module);

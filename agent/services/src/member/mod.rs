@@ -100,7 +100,7 @@ pub enum MemberError {
     #[error(transparent)]
     Connection(#[from] sdk::connection_file::ConnectionFileError),
     /// Without the genesis block, the channel cannot be distinguished from another one.
-    #[error("{} names no genesis block; put its file under `genesis`", .0.display())]
+    #[error("{} does not specify a genesis block; set `genesis` to the path of the genesis block file", .0.display())]
     NoGenesis(PathBuf),
     #[error("{}: {reason}", path.display())]
     File { path: PathBuf, reason: String },
@@ -186,7 +186,8 @@ impl Member {
     ) -> Result<Self, MemberError> {
         let file = ConnectionFile::read(&settings.connection)?;
         let genesis = genesis(&file, &settings.connection)?;
-        // The absence of a message from all blocks also affects funds, so stale reads are not allowed.
+        // Stale reads are not allowed, because decisions about funds also depend on a message being absent from all
+        // blocks.
         let client = Client::new(&file, Options::default())?.without_stale_reads();
         let folder = &settings.folder;
         std::fs::create_dir_all(folder).map_err(|error| wrong(folder, &error))?;
@@ -287,7 +288,7 @@ impl Member {
     }
 
     /// Returns the part of a setup that this binary does not support, if any. The member stops before the first block
-    /// under such a setup.
+    /// that uses an unsupported setup.
     pub fn missing(&self, setup: &Setup) -> Option<FoldError> {
         self.0.fold.missing(setup)
     }
@@ -466,8 +467,8 @@ async fn follow_config(replica: Replica, config: watch::Sender<Arc<configtx::Bun
     }
 }
 
-/// Locks older binaries out of the files once the channel uses rules that they lack. They would stop following the
-/// channel but keep making payments.
+/// Prevents older binaries from opening the files once the channel uses rules that those binaries do not support. An
+/// older binary would stop following the channel but keep making payments.
 async fn raise_formats(replica: Replica, files: [Store; 2]) {
     let (mut position, mut rules) = (replica.position(), RulesVersion::V1);
     loop {

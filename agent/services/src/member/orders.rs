@@ -139,7 +139,7 @@ impl Member {
         let is_order = [ORDER, ISSUE].iter().any(|begin| id.starts_with(begin));
         let is_taken = is_order && self.0.submitter.take_back(id.as_bytes()).await;
         if is_taken && id.starts_with(ORDER) && !id.ends_with(VOID) {
-            let _ = self.set_exposed(None).await; // at worst its number is voided
+            let _ = self.set_exposed(None).await; // on failure, the order's number is merely voided later
         }
         is_taken
     }

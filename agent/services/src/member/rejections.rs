@@ -1,4 +1,5 @@
-//! Prevents the replay of rejected orders where the channel's rules do not: before version 3, and for custom modules.
+//! Prevents the replay of rejected orders when the channel's rules allow it, which is the case before rules version 3
+//! and for custom modules.
 //!
 //! ```text
 //! try it on the replica ──rejected──> not sent
@@ -19,9 +20,9 @@ use state::store::StoreError;
 use state::wire::asset::{AssetMessage, Transfer, asset_message};
 use state::wire::relay::{Offer, RelayMessage, relay_message};
 
-/// Key of the number of the last order that was sent without the rules' protection.
+/// Key of the record that stores the number of the last order sent without replay protection.
 const EXPOSED: &[u8] = b"exposed order";
-/// How long a message that the replica rejects waits for blocks that may make it valid.
+/// How long to wait for new blocks that may make a message valid after the replica has rejected the message.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Suffix of the submission key of an order that voids a rejected one.
 pub(super) const VOID: &str = "/void";

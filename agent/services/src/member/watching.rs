@@ -14,9 +14,9 @@ use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Closer, Move, Open, Register, SettlementMessage, Signed};
 
 impl Member {
-    /// Returns the watcher, which refutes old states of the payment channels given to it and gets them paid out, even
-    /// after a restart. It keeps them separate from the member's own channels and those of guarded members, and does
-    /// not share them with remote guards.
+    /// Returns the watcher for applications. The watcher refutes old states of the payment channels registered with it
+    /// and ensures their payout, even after a restart. These channels are kept separate from the member's own channels
+    /// and from those of guarded members, and are not shared with remote guards.
     pub fn watcher(&self) -> Watcher {
         self.0.payments.watcher_for_applications()
     }

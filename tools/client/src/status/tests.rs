@@ -61,7 +61,7 @@ fn persistent_lag_is_reported_with_duration() {
     assert_eq!(status.nodes[1].state, NOT_READY);
     assert_eq!(
         status.nodes[1].channels[0].said.reasons[0].message,
-        "2 blocks are missing here that other nodes have, and none has arrived for 5 min"
+        "2 blocks that other nodes have are missing on this node, and no block has arrived for 5 min"
     );
 }
 

@@ -14,7 +14,7 @@ use crate::history::{Ancestry, HistoryError, advance};
 pub(super) struct BlockVerifier {
     /// Verifies the blocks up to the first block of `chain`.
     ancestry: Ancestry,
-    /// Verifies the blocks after that one.
+    /// Verifies all later blocks.
     chain: ChainVerifier,
 }
 
@@ -31,7 +31,7 @@ impl BlockVerifier {
         };
         let (previous, reader) = (BlockNumber(first.0.saturating_sub(1)), channel.reader(connection));
         match advance(&mut chain, previous, &reader, channel.options.silence).await {
-            // The previous block may be pruned. A quorum's signatures prove the first block without it.
+            // The previous block may be pruned, but a quorum's signatures are enough to verify the first block.
             Err(HistoryError::Deliver(DeliverError::Refused { status: 404 })) if chain.is_bft() => {
                 advance(&mut chain, first, &reader, channel.options.silence).await?
             }

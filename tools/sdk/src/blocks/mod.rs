@@ -157,8 +157,8 @@ async fn begin(
         }
     };
     let trust = channel.trust().await?;
-    // A Byzantine orderer can claim any height, with a config in every block. A correct orderer has few config blocks
-    // after the newest known one.
+    // Apply a timeout, because a Byzantine orderer can claim any height and a config in every block. A correct orderer
+    // has only a few config blocks after the latest known config.
     let is_claimed = *first == FirstBlock::Next && trust.is_bft();
     let time_max = if is_claimed {
         channel.options.silence
@@ -336,7 +336,8 @@ impl Reader {
         check.next(block, &self.channel, &connection).await
     }
 
-    /// Switches to the rules of BFT if the channel has migrated, which the orderer of this stream could hide.
+    /// Switches to BFT verification if the channel has migrated. The orderer serving this stream could otherwise hide
+    /// the migration.
     async fn renew_trust(&mut self, connection: &Connection) -> Result<(), NodeError> {
         if self.trust_expires.is_none_or(|expires| Instant::now() < expires) {
             return Ok(());
@@ -392,8 +393,9 @@ impl Reader {
         Ok(connection)
     }
 
-    /// Switches to another orderer that has the next block, in case the current one has stalled. If the current orderer
-    /// is not ordering the channel, prefers any orderer that is, including the current one if it has recovered.
+    /// Switches to another orderer that has the next block, in case the current orderer has stalled. If the stream is
+    /// best-effort, first looks for an orderer that is ordering the channel, which may be the current orderer if it has
+    /// recovered.
     async fn look_elsewhere(&mut self) {
         let (own, count) = (self.rotation.node(), self.channel.targets.len());
         let nodes = |first: usize| (first..count).map(move |step| (own + step) % count);

@@ -76,7 +76,8 @@ pub struct BlockSource {
 }
 
 impl BlockSource {
-    /// Does not connect yet. Methods take an index into `targets` as `node`, and panic if it is out of range.
+    /// Creates a block source without connecting. The `node` argument of each method is an index into `targets`; the
+    /// methods panic if the index is out of range.
     pub fn new(targets: &[Target], signer: EnvelopeSigner, service: DeliverService) -> Self {
         Self {
             nodes: targets
@@ -159,8 +160,8 @@ impl BlockSource {
         error.into()
     }
 
-    /// Asks all nodes, and returns the one with the greatest tip. Waits `timeout` at most, and only `grace` once a node with a
-    /// fresh tip has responded.
+    /// Queries all nodes and returns the node with the greatest tip. Waits at most `timeout` in total, and at most
+    /// `grace` after a node has reported a fresh tip.
     pub async fn best_tip(&self, timeout: Duration, grace: Duration) -> Result<(Tip, usize), ReadErrors> {
         let ask = |node| {
             let source = self.clone();
@@ -225,7 +226,7 @@ impl FailoverStream {
                     Err(error) => errors.push((node, error)),
                 }
             }
-            // A range does not wait for other nodes if its own node refuses it.
+            // For a bounded range, retry only if the current node's error is transient.
             let awaited = if self.seek.stop.is_some() { 1 } else { errors.len() };
             let may_recover = errors.iter().take(awaited).any(|(_, error)| error.is_transient());
             if !may_recover || failing_since.get_or_insert_with(Instant::now).elapsed() >= self.timeouts.retry

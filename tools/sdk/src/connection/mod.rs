@@ -65,7 +65,7 @@ pub struct AddressError {
 fn cause(character: Option<char>) -> String {
     match character {
         None => String::new(),
-        Some('@') => ", because it contains a login".to_owned(),
+        Some('@') => ", because it contains login credentials".to_owned(),
         Some(other) => format!(
             ", because a host name cannot contain {other:?} (U+{:04X})",
             u32::from(other)

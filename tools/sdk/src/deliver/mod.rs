@@ -99,7 +99,7 @@ pub(crate) fn explanation(status: i32) -> &'static str {
     match common::Status::try_from(status) {
         Ok(common::Status::BadRequest) => {
             ": the request is malformed, or the clocks differ by more than 15 minutes, or the TLS client \
-             certificate is not the one the request names"
+             certificate does not match the certificate hash in the request"
         }
         Ok(common::Status::Forbidden) => {
             ": the identity does not satisfy the channel's readers policy, or has expired"

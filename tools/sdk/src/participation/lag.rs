@@ -18,7 +18,7 @@ pub fn stalled(missing: u64, since_block: Duration) -> Option<String> {
         };
         let time = in_words(since_block);
         format!(
-            "{missing} {blocks} {are} missing here that other nodes have, and none has arrived for {time}"
+            "{missing} {blocks} that other nodes have {are} missing on this node, and no block has arrived for {time}"
         )
     })
 }
@@ -42,7 +42,7 @@ mod tests {
         let told = |missing, time| stalled(missing, time).unwrap();
         assert_eq!(
             told(1, minutes(1)),
-            "1 block is missing here that other nodes have, and none has arrived for 1 min"
+            "1 block that other nodes have is missing on this node, and no block has arrived for 1 min"
         );
         assert!(told(62, minutes(119)).ends_with("for 119 min"));
         assert!(told(62, minutes(180)).ends_with("for 3 h"));

@@ -32,7 +32,8 @@ pub use error::Pkcs11Error;
 pub use pool::{ThreadSpawner, spawn_threads_with};
 pub use token::check_label;
 
-/// The identity of `certificate`, whose private key is in the token. Signs once, to prove that it is the right key.
+/// Returns the signing identity for `certificate`, whose private key is in the token. Creates a test signature to
+/// verify that the key matches the certificate.
 ///
 /// `on_signature` is called with the duration of each signing operation.
 pub fn signing_identity(

@@ -48,7 +48,8 @@ struct Shared {
     token: Token,
     on_signature: Observer,
     state: Mutex<State>,
-    /// Whether `state` has a fault. Avoids the lock for intake, which checks this for each envelope.
+    /// Whether `state` has a fault. This flag lets the intake path check for a fault on each envelope without taking
+    /// the lock.
     is_failing: AtomicBool,
     /// Notified when a job is queued or the pool is closed.
     work: Condvar,
@@ -270,7 +271,7 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// False once the pool is closed.
+    /// Waits for `time`. Returns false if the pool is closed.
     fn pause(&self, time: Duration) -> bool {
         let mut state = self.state.lock();
         self.changed

@@ -209,7 +209,8 @@ impl Token {
         self.id_of_public_key(session)?.map_or(Ok(Vec::new()), with_id)
     }
 
-    /// Ids need not be unique, and are often empty. Then a test signature shows which key belongs to the certificate.
+    /// Selects the key that belongs to the certificate. Ids need not be unique and are often empty, so a test signature
+    /// is used if several keys match.
     fn choose(&self, session: &Session, keys: &[ObjectHandle]) -> Result<ObjectHandle, Pkcs11Error> {
         if let [only] = keys {
             return Ok(*only);
@@ -234,7 +235,8 @@ impl Token {
         (hash, listed.into_iter().chain(&self.config.alt_id).collect())
     }
 
-    /// Cloud services choose the ids themselves, and give both halves of a pair the same one.
+    /// Returns the id of the matching public key. Cloud services assign ids themselves, and use the same id for the
+    /// public and the private key.
     fn id_of_public_key(&self, session: &Session) -> Result<Option<Vec<u8>>, Error> {
         let bare = self.public_key.as_bytes();
         // The standard specifies this encoding, but some tokens return the bare point.
@@ -320,7 +322,8 @@ fn tokens(library: &Library) -> Result<(Tokens, Option<Error>), Error> {
     Ok((tokens, failure))
 }
 
-/// The bytes that a configured id may stand for: its text, and its digits if it is hexadecimal in one of the usual notations.
+/// Returns the possible byte values of a configured id: the text itself, and the decoded bytes if the text is in a
+/// common hexadecimal notation.
 fn id_readings(id: &str) -> Vec<Vec<u8>> {
     let digits = ["0x", "hex:"].iter().find_map(|prefix| id.strip_prefix(prefix));
     let decoded = hex::decode(digits.unwrap_or(id).replace([':', '%'], "")).ok();
@@ -330,7 +333,7 @@ fn id_readings(id: &str) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Empty slots have tokens without a label.
+/// Returns the token labels, skipping the unlabelled tokens in empty slots.
 fn labels(tokens: &[(Slot, TokenInfo)]) -> Vec<String> {
     let labels = tokens.iter().map(|(_, info)| info.label().to_owned());
     labels.filter(|label| !label.is_empty()).collect()

@@ -74,7 +74,7 @@ async fn confirm(
             info: String::new(),
         },
         Ok(None) | Err(_) => unknown(&format!(
-            "it was acknowledged, but no block with the signatures of a quorum contained it within {patience:?}"
+            "the envelope was acknowledged, but did not appear in a block signed by a quorum within {patience:?}"
         )),
     }
 }

@@ -16,7 +16,8 @@ use crate::Error;
 use crate::blocks::{Blocks, FirstBlock, FollowedSince};
 use crate::channel::{Channel, StaleReads};
 
-/// The waiters for each payload. Any orderer can alter the rest of an envelope without invalidating it.
+/// The waiters, keyed by payload, because an orderer can alter the rest of an envelope without invalidating the
+/// signature.
 type Waiters = Arc<Mutex<HashMap<Bytes, Vec<oneshot::Sender<TxLocation>>>>>;
 
 /// Returns the payload of an envelope, or the input if it is not a valid envelope.
@@ -30,7 +31,7 @@ pub(super) struct TxLocation {
     index: usize,
 }
 
-/// Follows the channel from the height that it had when this was opened.
+/// Follows the channel, starting at the channel's height when the watch was opened.
 #[derive(Debug)]
 pub(super) struct Watch {
     waiting: Waiters,

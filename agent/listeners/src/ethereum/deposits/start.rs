@@ -43,8 +43,8 @@ impl Start {
     }
 }
 
-/// Moves the cursor. Events of the skipped blocks stay valid: they count once, and are not expected to reappear in
-/// other blocks.
+/// Moves the cursor. Events in the skipped blocks remain valid: each is counted once, and none is expected to reappear
+/// in another block.
 async fn move_to(next: u64, old: Cursor, store: &dyn EventStore) -> Result<Cursor, EventError> {
     let cursor = Cursor {
         next,

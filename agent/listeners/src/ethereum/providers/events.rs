@@ -64,7 +64,7 @@ pub(super) async fn read(
     let events: Vec<_> = stream::iter(reading).buffered(BATCH_MAX).try_collect().await?;
     let before = begin.parent_hash;
     let has_history = check_history(provider, begin, last).await;
-    // The hash covers all earlier blocks, so they did not change in the meantime either.
+    // The block hash covers all earlier blocks, so an unchanged hash shows that none of them changed during the query.
     if numbered(provider, last).await?.hash != end {
         return Err(ProviderError::Behind);
     }
@@ -116,8 +116,9 @@ async fn logs(
     Ok(logs)
 }
 
-/// Fails if the provider has pruned the receipts of these blocks. It then lacks the logs too, and not every node
-/// reports that. Nodes prune the oldest receipts first, so checking the first transaction is enough.
+/// Fails if the provider has pruned the receipts of these blocks. A provider without the receipts also lacks the logs,
+/// and not every node reports an error for missing logs. Nodes prune the oldest receipts first, so checking the first
+/// transaction is enough.
 async fn check_history(provider: &Provider, begin: Block, last: u64) -> Result<(), ProviderError> {
     let next = begin.number.saturating_to::<u64>() + 1;
     let others = stream::iter(next..=last).map(|number| numbered(provider, number));

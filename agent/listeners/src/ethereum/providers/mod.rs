@@ -32,9 +32,9 @@ const UNIT: u64 = 1_000_000_000;
 /// When a block counts as final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Confirmations {
-    /// When the chain has finalized it.
+    /// A block is final once the chain has finalized it.
     Finalized,
-    /// After this many further blocks.
+    /// A block is final once this many blocks follow it.
     Blocks(u64),
 }
 

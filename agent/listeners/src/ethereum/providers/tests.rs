@@ -266,7 +266,7 @@ async fn the_contract_of_another_channel_is_not_read() {
     assert!(failure.contains("was deployed for channel 0x00"), "{failure}");
 }
 
-/// Otherwise it would lose every race against the others, because each abandoned query closes its connection.
+/// Without a retry, the late provider would always respond last, because each abandoned query closes its connection.
 #[tokio::test(start_paused = true)]
 async fn late_provider_is_retried_during_long_catch_up() {
     let providers = Providers::new(Vec::new(), &contract(), Confirmations::Finalized);

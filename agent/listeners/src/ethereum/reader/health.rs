@@ -146,7 +146,7 @@ impl ProvidersHealth {
         found.map(|(_, text)| text).collect()
     }
 
-    /// Returns the new warnings so far in a round, which may take hours.
+    /// Returns the warnings that have arisen so far in the current round. A round may take hours.
     pub(crate) fn news(&mut self) -> Vec<String> {
         let news = self.0.iter_mut().filter_map(|provider| {
             let (kind, text) = provider.fault()?;

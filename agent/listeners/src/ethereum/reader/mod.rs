@@ -96,7 +96,7 @@ impl Reader {
             }
             return Verdict::Later;
         };
-        // Grows slowly, since a query that is too large costs its whole timeout.
+        // Grow the range slowly, because an oversized query wastes a full timeout.
         self.span = (self.span + self.span / 32 + 1).min(SPAN_MAX);
         if self.cursor.is_followed_by(&blocks.before) {
             Verdict::Read(blocks.clone())

@@ -16,8 +16,8 @@ use crate::ethereum::range_set::RangeSet;
 
 /// Maximum number of redemptions tracked by amount. Beyond that, the smallest are dropped and rescanned later.
 const KNOWN_MAX: usize = 10_000;
-/// Interval between full rescans. The contract may have lost a payment in a reorganisation, and the channel a
-/// signature.
+/// Interval between full rescans, which are needed because a reorganisation may undo a payment and the channel may lose
+/// a signature.
 const RESCAN_INTERVAL: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl Backlog {
     pub(super) fn take(&mut self, released: &RangeSet, end: u64, max: usize) -> Vec<u64> {
         if self.released != *released {
             self.known.retain(|(_, Reverse(number))| !released.has(*number));
-            // A reorganisation has undone its payment.
+            // A reorganisation has undone the payment of this redemption.
             if let Some(lost) = self.released.lost_in(released) {
                 self.next = self.next.min(lost);
             }
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(released.ranges().collect::<Vec<_>>(), [(0, end)]);
     }
 
-    /// Its payment was in a block that the chain dropped before it was final.
+    /// The payment was in a block that the chain dropped before the block became final.
     #[test]
     fn unconfirmed_payment_is_retried_after_rescan() {
         let (mut backlog, released, now) = (Backlog::default(), RangeSet::default(), Instant::now());

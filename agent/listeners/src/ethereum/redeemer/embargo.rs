@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Embargo {
-    /// The beat at which a pending change takes effect, and the earliest time at which an honest clock gets there.
+    /// The beat at which a pending change takes effect, and the earliest time at which an honest clock reaches that
+    /// beat.
     pending: Option<(u64, Instant)>,
     until: Option<Instant>,
 }

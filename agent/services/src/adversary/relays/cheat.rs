@@ -33,7 +33,8 @@ impl Supplier {
         }
     }
 
-    /// Returns the leaves available for its tree, including requests from other sessions with the same application.
+    /// Returns the leaves available for the supplier's tree, including requests from other sessions with the same
+    /// application.
     fn leaves(&self, world: &mut World, header: &SessionHeader) -> Vec<LeafProof> {
         let with_others = world.random.random_bool(0.25);
         let files = self.files.values().filter(|file| {
@@ -96,7 +97,8 @@ impl Supplier {
         trees.insert(tree.root.clone(), tree);
     }
 
-    /// If the application named a colluding challenger, makes it challenge a real leaf before anyone else challenges.
+    /// If the application named a colluding challenger, has that challenger challenge a real leaf before any other
+    /// challenge is made.
     fn have_friend_ask(&self, world: &mut World, trees: &Trees, header: &SessionHeader, claimed: &Claimed) {
         let is_friend = header.challengers.contains(&friend().account().to_bytes());
         let tree = trees.get(&claimed.root).filter(|_| is_friend);

@@ -24,7 +24,7 @@ pub(super) struct Supplier {
     pub(super) files: BTreeMap<Bytes, File>,
     /// The beat at which the supplier restarts after a crash.
     wakes: u64,
-    /// The beat at which it last completed all due work.
+    /// The beat at which the supplier last completed all due work.
     looked: u64,
 }
 
@@ -134,7 +134,7 @@ impl Supplier {
         });
         if free >= PRICE {
             let amount = world.random.random_range(PRICE..=free);
-            // It buys from itself, so that no other supplier can claim anything.
+            // The supplier buys from itself, so that no other supplier can make a claim.
             let message = open_session_of(&world.chain, &self.key, &[account], amount);
             world.order(&message);
         }

@@ -200,8 +200,8 @@ impl Line {
         self.to_member.remove(place)
     }
 
-    /// Delivers the message at this index to the adversary. With `refuses` it does not sign, and with `knows` it has
-    /// the preimages. Returns false if there is no such message.
+    /// Delivers the message at this index to the adversary. If `refuses` is set, the adversary does not sign. If
+    /// `knows` is set, the adversary has the preimages. Returns false if the index is out of range.
     pub(super) fn partner_hears(&mut self, place: usize, refuses: bool, knows: bool) -> bool {
         let Some((sub, kind)) = self.to_partner.remove(place) else {
             return false;

@@ -51,8 +51,8 @@ impl Episode {
         })
     }
 
-    /// Delivers the message at this index to the member. A preimage for its own funds is stored first, including with
-    /// the guards. Returns false if there is no such message.
+    /// Delivers the message at this index to the member. If the message contains a preimage for the member's funds, the
+    /// member first stores the preimage and sends it to the guards. Returns false if the index is out of range.
     pub(super) fn hear(&mut self, at: usize, place: usize) -> bool {
         let Some((sub, kind)) = self.lines[at].heard(place) else {
             return false;
@@ -84,8 +84,8 @@ impl Episode {
         here.map(|(_, place)| place)
     }
 
-    /// Gives the preimage to the guard of each payment channel with a matching lock, which checks the channel
-    /// immediately.
+    /// Gives the preimage to the guard of each payment channel that has a matching lock. Each guard then checks the
+    /// channel immediately.
     fn learn(&mut self, preimage: Preimage) {
         let hash = hash(&preimage);
         if !self.known.insert(hash) || self.fault == Fault::GuardLacksPreimages {

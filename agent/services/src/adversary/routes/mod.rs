@@ -51,7 +51,7 @@ struct Episode {
     locks: Locks,
     /// Hashes whose preimages the member has.
     known: BTreeSet<Hash>,
-    /// The member's own payments, which it owes if it gets a receipt.
+    /// The member's outgoing payments. The member owes a payment once it has the receipt.
     own: BTreeMap<Hash, u64>,
     /// Income from the member's invoices whose preimages it has used.
     earned: u64,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-/// How long a slow orderer is still sent envelopes that a quorum has accepted. Orderers deduplicate only their most
+/// How long envelopes that a quorum has accepted are still sent to a slow orderer. Orderers deduplicate only their most
 /// recent transactions, so an older envelope would be ordered twice.
 const LATE_TIME_MAX: Duration = Duration::from_secs(1);
 

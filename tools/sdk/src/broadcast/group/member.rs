@@ -23,8 +23,8 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Delay after a stream breaks, or after an orderer closes it because it temporarily cannot accept an envelope.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Sending to an orderer pauses when it has not responded for this long. If it has stalled, it would later process
-/// envelopes that the others have committed and no longer deduplicate, and they would be ordered twice.
+/// Time without a response after which sending to an orderer pauses. A stalled orderer would later process envelopes
+/// that the other orderers have committed and no longer deduplicate, so those envelopes would be ordered twice.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Suffixes of rejections from BFT orderers that already have the envelope in their pool or in a block
 /// (`docs/spec/bft.md` §3.2).
@@ -76,7 +76,7 @@ impl Member {
         }
     }
 
-    /// Waits for an envelope to send; false if the group has ended.
+    /// Waits for an envelope to send. Returns false if the group has ended.
     async fn has_more(&mut self) -> bool {
         let next = self.next;
         let more = self.backlog.wait_for(|backlog| backlog.end() > next).await;

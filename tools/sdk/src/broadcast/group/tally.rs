@@ -43,8 +43,8 @@ struct Votes {
 }
 
 impl Votes {
-    /// Whether any orderer may have the envelope. One is enough, because it keeps the envelope until a quorum is
-    /// available again.
+    /// Returns whether any orderer may have the envelope. A single orderer is enough, because an orderer keeps the
+    /// envelope until a quorum is available again.
     fn may_be_ordered(&self) -> bool {
         let broke_off = |(_, objection): &(usize, Objection)| matches!(objection, Objection::Unanswered(_));
         let has_objected = |orderer: &usize| self.objections.iter().any(|(of, _)| of == orderer);
@@ -53,8 +53,8 @@ impl Votes {
 }
 
 impl Tally {
-    /// Creates a tally for `orderers` of a channel's `consenters`. Even if some are not listed, up to f of the listed
-    /// ones may be faulty.
+    /// Creates a tally for a group that lists `orderers` out of a channel's `consenters` members. Up to f listed
+    /// orderers may be faulty, even if some members are not listed.
     pub(super) fn new(orderers: usize, consenters: usize) -> Self {
         let honest = orderers.saturating_sub(bft::faulty_max(consenters));
         let needed = bft::quorum(consenters).min(honest).max(1);
@@ -165,10 +165,11 @@ impl Tally {
         let info = if votes.may_be_ordered() {
             let accepted = votes.accepted;
             format!(
-                "{OUTCOME_UNKNOWN}: {accepted} of {orderers} orderers have accepted it, {needed} must: {reason}"
+                "{OUTCOME_UNKNOWN}: {accepted} of {orderers} orderers have accepted the envelope, and \
+                 {needed} must accept it: {reason}"
             )
         } else {
-            format!("{TOO_FEW}, {needed} of {orderers} must be: {reason}")
+            format!("{TOO_FEW}, {needed} of {orderers} must be reachable: {reason}")
         };
         BroadcastResponse {
             status: Status::ServiceUnavailable as i32,
