@@ -19,7 +19,7 @@ pub enum UpdateError {
         source: prost::DecodeError,
     },
     /// The update is for a different channel.
-    #[error("config update is for channel {found:?}, this is channel {expected}")]
+    #[error("config update is for channel {found:?}, but this is channel {expected}")]
     Channel { found: String, expected: ChannelId },
     /// A key in one of its sets is illegal.
     #[error("{set}: {source}")]
@@ -31,7 +31,7 @@ pub enum UpdateError {
     ReadMissing { element: Key },
     /// The update was computed from a different config.
     #[error(
-        "read set has {element} at version {found}, the current config has it at version {current}; compute the \
+        "read set has {element} at version {found}, but the current config has it at version {current}; compute the \
          update from the newest config"
     )]
     ReadVersion {

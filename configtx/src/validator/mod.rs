@@ -104,7 +104,7 @@ pub enum CommitError {
     #[error(transparent)]
     Block(#[from] ConfigBlockError),
     /// The block belongs to a different channel.
-    #[error("config block is for channel {found}, this is channel {expected}")]
+    #[error("config block is for channel {found}, but this is channel {expected}")]
     Channel { found: ChannelId, expected: ChannelId },
     /// The config does not have the next sequence number.
     #[error("config has sequence {found}, expected {expected}")]

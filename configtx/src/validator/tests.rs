@@ -91,7 +91,7 @@ fn wrong_channel_or_missing_update_fails_commit() {
     let error = validate(&current, &config_block("raft-one", &config, data)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "config block is for channel raft-one, this is channel raft-three"
+        "config block is for channel raft-one, but this is channel raft-three"
     );
     let error = validate(&current, &config_block("raft-three", &config, Bytes::new())).unwrap_err();
     assert!(matches!(error, CommitError::Update(UpdateError::Channel { .. })));

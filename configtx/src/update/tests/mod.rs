@@ -75,7 +75,7 @@ fn stale_update_error_reports_versions() {
         .version = 5;
     assert_eq!(
         refused(&current, &update),
-        "read set has group /Channel/Orderer at version 5, the current config has it at version 0; compute the \
+        "read set has group /Channel/Orderer at version 5, but the current config has it at version 0; compute the \
          update from the newest config"
     );
     let mut update = with_value(&current, "BatchSize", &batch_size());
@@ -104,7 +104,7 @@ fn an_update_for_another_channel_or_without_effect_is_refused() {
     update.channel_id = "other".to_owned();
     assert_eq!(
         refused(&current, &update),
-        "config update is for channel \"other\", this is channel raft-three"
+        "config update is for channel \"other\", but this is channel raft-three"
     );
     assert!(matches!(
         apply(&current, Bytes::from_static(b"\xff")),
