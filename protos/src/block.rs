@@ -65,7 +65,7 @@ pub fn block_data_hash(data: &BlockData) -> Hash {
     data_hash(data.data.iter().map(AsRef::as_ref))
 }
 
-/// A new block of `entries` that follows a header with hash `previous_hash` at `number - 1`.
+/// Creates block `number` from `entries`. `previous_hash` is the header hash of the preceding block.
 ///
 /// All five metadata slots are present and empty.
 pub fn next(number: BlockNumber, previous_hash: &Hash, entries: Vec<Bytes>) -> Block {
@@ -156,7 +156,8 @@ pub fn orderer_metadata(block: &Block) -> Result<Option<OrdererBlockMetadata>, M
         })
 }
 
-/// The newest config block at or before `block`: slot 0, or slot 1 when slot 0 has an empty value.
+/// Returns the number of the newest config block at or before `block`. Reads it from slot 0, or from slot 1 if slot 0
+/// has an empty value.
 pub fn last_config(block: &Block) -> Result<BlockNumber, MetadataError> {
     if let Some(found) = orderer_metadata(block)? {
         return Ok(BlockNumber(found.last_config.unwrap_or_default().index));
@@ -180,7 +181,8 @@ pub fn orderer_metadata_value(last_config: BlockNumber, consenter_metadata: Byte
     Bytes::from(value.encode_to_vec())
 }
 
-/// The bytes one block signature covers: value, the signature's own header bytes, the header's DER.
+/// Returns the bytes that a block signature covers: the metadata value, the signature header, and the DER-encoded block
+/// header.
 pub fn signed_bytes(value: &[u8], signature_header: &[u8], header: &BlockHeader) -> Vec<u8> {
     [value, signature_header, &header_bytes(header)].concat()
 }

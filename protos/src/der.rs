@@ -1,6 +1,7 @@
 //! Just enough strict DER for block headers, proposals, signatures, keys and certificates.
 //!
-//! Only definite lengths in their shortest form and single-byte tags are read; anything else is `None`.
+//! Only single-byte tags and definite lengths in their shortest form are accepted. Reading anything else returns
+//! `None`.
 
 pub const INTEGER: u8 = 0x02;
 /// Tag of a BIT STRING.

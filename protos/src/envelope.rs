@@ -115,7 +115,7 @@ impl Opened {
     }
 }
 
-/// Header type of a block entry; none when it cannot be read.
+/// Returns the header type of a block entry, or `None` if the entry cannot be decoded.
 pub fn header_type(entry: &Bytes) -> Option<i32> {
     let payload = Payload::decode(Fields::read(entry).ok()?.payload).ok()?;
     ChannelHeader::decode(payload.header?.channel_header)

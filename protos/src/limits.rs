@@ -1,5 +1,5 @@
-//! Counts the fields of a serialized message before it is decoded. A field of two bytes can take hundreds in memory, so a limit
-//! on the size of a message does not limit its cost.
+//! Counts the fields of a serialized message before it is decoded. A two-byte field can occupy hundreds of bytes in
+//! memory, so limiting the size of a message does not limit the cost of decoding it.
 //!
 //! An *element* is a length-delimited field: a message, a map entry, a string or a byte string. Counting needs no schema, so it
 //! also covers messages that are nested in byte strings. `docs/operating/limits.md` lists all limits.
@@ -49,7 +49,7 @@ pub struct Field<'a> {
     pub content: Option<&'a [u8]>,
 }
 
-/// Iterates over the fields of `message`. An error is the last item.
+/// Iterates over the fields of `message`. Iteration stops after the first error.
 pub fn fields(message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
     fields_with_maps(message, &[])
 }

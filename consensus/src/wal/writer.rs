@@ -42,7 +42,7 @@ pub(crate) struct ChannelLog {
 pub(crate) struct Progress {
     /// The last write that is durable.
     pub(crate) persisted: u64,
-    /// The error of the next write.
+    /// The error with which the write after `persisted` failed, if any.
     pub(crate) error: Option<LogError>,
 }
 

@@ -325,7 +325,7 @@ fn a_log_behind_the_ledger_is_lost() {
     };
     assert_eq!(
         reason,
-        "the log ends with entry 4, the ledger with the block of entry 5: remove this node from the consenters and add it again"
+        "the log ends at entry 4, but the ledger contains the block from entry 5: remove this node from the consenters and add it again"
     );
 }
 
@@ -384,7 +384,7 @@ fn leader_commit_beyond_log_reveals_log_loss() {
     let Some(Action::End(Ended::LostLog { reason })) = &world.nodes[&lost].ended else {
         panic!("the member participates despite its lost log");
     };
-    assert!(reason.starts_with("the leader presumes entry 5"), "{reason}");
+    assert!(reason.starts_with("the leader's commit index is 5"), "{reason}");
     assert!(reason.ends_with("add it again"), "{reason}");
     let identity = world.nodes[&lost].log.identity.as_ref().unwrap();
     assert_eq!(identity.lost.as_ref(), Some(reason));
