@@ -19,7 +19,7 @@ pub(crate) struct Kind {
 }
 
 impl Kind {
-    /// One test for each case in `folder`, the names beginning with `prefix`.
+    /// Creates one test for each case in `folder`. The test names begin with `prefix`.
     pub(crate) fn tests(
         &'static self,
         prefix: &str,

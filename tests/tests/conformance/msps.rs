@@ -19,7 +19,7 @@ struct Case {
     expect_valid: bool,
 }
 
-/// Runs one of `msps/cases.json`.
+/// Runs one case from `msps/cases.json`.
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let msp = folder.bytes(&case.msp_config_file)?;

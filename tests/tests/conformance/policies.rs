@@ -56,7 +56,7 @@ struct Signer {
     signature: Base64,
 }
 
-/// Runs one of `policies/cases.json`.
+/// Runs one case from `policies/cases.json`.
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let bundle = folder.bundle(&case.msps_from)?;
@@ -92,7 +92,7 @@ pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> R
     Ok(())
 }
 
-/// A tree with this one policy in its root, and the identities of `bundle`.
+/// Builds a policy tree whose root contains only this policy, with the identities of `bundle`.
 fn compile(bundle: &Bundle, policy: Bytes) -> Result<PolicyTree, String> {
     let policy = Policy::decode(policy).map_err(|error| error.to_string())?;
     let policy = ConfigPolicy {

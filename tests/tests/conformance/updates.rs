@@ -51,8 +51,8 @@ struct Expected {
     reference_info: Option<String>,
 }
 
-/// Fragments of the messages that tools compare (`docs/spec/dropin.md` §3). For these, Ordain's message must begin with
-/// Fabric's full text.
+/// Fragments of the messages that tools compare (`docs/spec/dropin.md` §3). If Fabric's message contains one of these
+/// fragments, Ordain's message must begin with Fabric's full message.
 const COMPARED: [&str; 9] = [
     "nodes are alive, configuration will result in quorum loss",
     "must be greater than HeartbeatTick",
@@ -77,7 +77,7 @@ const REFUSED: [(&str, &str); 2] = [
     ),
 ];
 
-/// Runs one of `updates/cases.json`.
+/// Runs one case from `updates/cases.json`.
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let cases = folder.cases("updates")?;
@@ -144,7 +144,8 @@ fn judge(
     }
 }
 
-/// The raft ids of a channel whose members never changed, all alive unless the case says otherwise.
+/// Returns the Raft IDs of a channel whose membership never changed. All members are alive unless the case specifies
+/// otherwise.
 fn members(current: &Bundle, case: &Case) -> Result<Members, String> {
     let consensus = &current.orderer().consensus_type;
     if consensus.kind != ETCDRAFT {

@@ -20,7 +20,7 @@ use super::{TIMEOUT, until};
 pub(crate) const CHAIN: u64 = 31_337;
 /// Seconds from one block to the next, until mining is first paused.
 const BLOCK_TIME: &str = "0.2";
-/// `deposit(bytes32)`.
+/// Function selector of `deposit(bytes32)`.
 const DEPOSIT: &str = "b214faa5";
 /// Wei per unit of the asset.
 const UNIT: u128 = 1_000_000_000;
@@ -40,7 +40,7 @@ pub(crate) struct Anvil {
     process: Process,
 }
 
-/// The npm wrapper starts a child process, which it stops only on a graceful shutdown.
+/// The npm wrapper starts a child process, and stops that child only if the wrapper is shut down gracefully.
 impl Drop for Anvil {
     fn drop(&mut self) {
         // Errors are ignored because the process is killed next.
@@ -147,7 +147,7 @@ impl Anvil {
     /// Makes deposits for accounts, a batch in each block, and returns the hashes of their transactions.
     ///
     /// Mining is paused while a batch is sent: anvil 1.7.1 may leave a transaction queued forever if it arrives while
-    /// the one with the previous nonce is being mined.
+    /// the transaction with the previous nonce is being mined.
     pub(crate) async fn deposit(&self, deposits: &[(String, u64)]) -> Vec<Value> {
         self.pause_mining().await;
         let mut hashes = Vec::new();

@@ -8,8 +8,8 @@
 //! During the test, one voter is killed and restarted, another reports fake deposits, the chain is reorganised, and
 //! each orderer is killed once. Every amount must arrive exactly once, and the totals on both sides must match.
 //!
-//! Needs `anvil` on the PATH, so it is a target with `test = false`, named in `.ci/run`. The script `check` in
-//! `agent/listeners/contract` installs it.
+//! The suite needs `anvil` on the PATH, so its target has `test = false` and is listed in `.ci/run`. The script `check`
+//! in `agent/listeners/contract` installs `anvil`.
 
 mod anvil;
 mod voters;

@@ -187,7 +187,7 @@ fn p384_key_signs_only_for_its_certificate() {
     assert_contains(&other, "signed with a key that does not match the certificate");
 }
 
-/// Servers rely on this to supervise the threads.
+/// Servers rely on the registered spawner to supervise the signing threads.
 #[test]
 fn signing_threads_are_started_by_the_registered_spawner() {
     static STARTED: Mutex<Vec<&str>> = Mutex::new(Vec::new());

@@ -373,7 +373,7 @@ async fn startup_failure_is_reported_with_cause_and_advice() {
     let node = &mut cluster.members[0].node;
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
-    // The certificate of one pair with the key of another.
+    // Combine the certificate of one key pair with the key of another pair.
     let (own, other) = (cluster.members[0].tls_files(), cluster.second_tls_files(0));
     std::fs::copy(&other.key, &own.key).expect("another key");
     let admin = cluster.members[0].addresses().admin.clone();

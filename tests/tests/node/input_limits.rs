@@ -1,4 +1,4 @@
-//! The worst input just below and just above the limits of `docs/operating/limits.md`, under a memory cap.
+//! Tests worst-case inputs just below and just above the limits of `docs/operating/limits.md`, under a memory cap.
 //!
 //! `faults/wire.rs` covers the sizes of gRPC messages and envelopes. The other limits have tests beside the code that checks them.
 
@@ -31,7 +31,7 @@ fn element(number: u32, content: &[u8]) -> Vec<u8> {
     [&encoded, content].concat()
 }
 
-/// Empty groups with two elements each. Their names do not parse as protobuf.
+/// Builds `count` empty groups, each encoded as two protobuf elements. Their names do not parse as protobuf.
 fn groups(count: usize) -> Vec<u8> {
     let group = |number| element(2, &element(1, format!("g{number:x}").as_bytes()));
     (0..count).flat_map(group).collect()
@@ -42,7 +42,7 @@ fn nested_groups(levels: usize) -> Vec<u8> {
     (0..levels).fold(Vec::new(), wrap)
 }
 
-/// A config update with two elements and those of `write_set`.
+/// Builds a config update that consists of two protobuf elements plus the elements of `write_set`.
 fn update(write_set: &[u8]) -> Vec<u8> {
     [element(1, b"fixture"), element(3, write_set)].concat()
 }
@@ -150,7 +150,7 @@ async fn admin_api_limits_entries_and_body_size() {
         join(block(LIST_ELEMENTS_FLOOR + 1)).await,
     ];
     assert_boundary("exceeds the limit of 250000 elements", entries);
-    // The form around the file takes a few hundred bytes.
+    // The multipart form that wraps the file adds a few hundred bytes.
     let sizes = [
         join(vec![0; (1 << 20) - 1000]).await,
         join(vec![0; 1 << 20]).await,
@@ -269,7 +269,7 @@ fn commands_limit_files_and_flags() {
     assert_boundary("limit of 256 MiB", sizes);
     let zeros = |more| format!("[{}0]{}", "0,".repeat((2 << 20) - 2), " ".repeat(1 + more)).into_bytes();
     assert_boundary("limit of 4 MiB", run(&["deliver", "-c", "input"], &zeros));
-    // The unknown key ends the command before it generates keys.
+    // The unknown option makes the command exit before it generates any keys.
     let users = [100_000, 100_001].map(|users| format!("A:a.example:users={users}:unknown=1"));
     assert_boundary(
         "limit of 100000",

@@ -15,11 +15,11 @@ use tests::oracle::Oracle;
 /// Required number of kills with a block's worth of envelopes in flight.
 const KILLS: u64 = 24;
 
-/// Maximum number of kills. On a busy machine, the process may respond to all envelopes between the count and the
-/// signal. Such a kill tests less and is not counted.
+/// Maximum number of kills. On a busy machine, the process may respond to all envelopes after they are counted and
+/// before the signal arrives. A kill without envelopes in flight does not count toward `KILLS`.
 const KILLS_MAX: u64 = 4 * KILLS;
 
-/// Several streams, so that a block holds envelopes of more than one.
+/// Several streams, so that a block holds envelopes from more than one stream.
 const LOAD: LoadSpec = LoadSpec {
     streams: 3,
     in_flight_max: 100,

@@ -18,7 +18,7 @@ use tonic::Code;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A running node with these variables, which orders its channel.
+/// Starts a node with these environment variables and joins it to its channel.
 async fn running(variables: &'static [(&'static str, &'static str)]) -> Network {
     let mut network = Network::new(&NetworkSpec {
         variables,
@@ -283,7 +283,7 @@ async fn read_to_the_end(mut stream: impl AsyncRead + Unpin, began: Instant) -> 
 async fn silent_connections_are_closed() {
     let network = running(&[("ORDERER_GENERAL_CONNECTIONTIMEOUT", "700ms")]).await;
     let bounds = Duration::from_millis(500)..Duration::from_secs(10);
-    // Without a handshake, on each kind of listener.
+    // Connect to each kind of listener without a handshake.
     for address in [
         network.address(),
         network.admin_address(),
@@ -296,7 +296,7 @@ async fn silent_connections_are_closed() {
         let (read, took) = read_to_the_end(silent, began).await;
         assert!(read.is_empty() && bounds.contains(&took), "{address}: {took:?}");
     }
-    // With a handshake, but no further data.
+    // Complete the handshake, but send no further data.
     let began = Instant::now();
     let silent = network.target().open().await.expect("a handshake");
     let (_, took) = read_to_the_end(silent, began).await;

@@ -219,7 +219,7 @@ async fn new_member_joins_without_logged_errors() {
     cluster.orders(&[0, 1, 2], &oracle).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    // Calls from the others fail until the node is a member and has the channel.
+    // Calls from the other nodes fail until the new node is a member and has joined the channel.
     cluster.add(leader, 3).await;
     cluster.launch(&[3]);
     let block = cluster.config_block(leader).await;

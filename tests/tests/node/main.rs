@@ -8,7 +8,7 @@
 //! | `drain` | a graceful shutdown orders all accepted envelopes |
 //! | `faults` | single-node faults, while another channel keeps ordering |
 //! | `limits` | limits on connections, calls, handshakes, headers and pings |
-//! | `input_limits` | the worst input just below and just above each limit, under a memory cap |
+//! | `input_limits` | worst-case inputs just below and just above each limit, under a memory cap |
 //! | `throttling` | a client above its share of the rate |
 //! | `settings` | listener combinations, file reloading, secrets and permissions, `orderer config check` |
 //! | `config_updates` | end-to-end config updates |

@@ -157,7 +157,7 @@ fn text_of(output: &Output) -> String {
     format!("{}{}", text(&output.stdout), text(&output.stderr))
 }
 
-/// The number of blocks that a summary states.
+/// Parses the number of blocks from a summary.
 fn height(text: &str) -> u64 {
     let line = text.lines().find_map(|line| line.trim().strip_prefix("chain "));
     let number = line.and_then(|line| line.trim().strip_suffix(" blocks"));

@@ -1,4 +1,4 @@
-//! Runs the procedures of `docs/operating/bft.md`. `consenters.rs` runs those that need another network.
+//! Runs the procedures of `docs/operating/bft.md`. `consenters.rs` runs the procedures that need a different network.
 
 use crate::runbook::Runbook;
 

@@ -97,7 +97,7 @@ impl Network {
         assert!(self.config().orderer().is_bft());
     }
 
-    /// Options that give node `node` the certificate of node `of`.
+    /// Returns the options that assign the certificate of node `of` to node `node`.
     fn identity(&self, node: usize, msp_id: &str, of: usize) -> String {
         format!("--identity {}={msp_id}:{}", self.nodes[node - 1], certificate(of))
     }
@@ -138,7 +138,7 @@ impl Network {
             .block_on(joined);
     }
 
-    /// Writes a connection file with one node, as its own organisation would have it.
+    /// Writes a connection file that lists only one node, like the file that the node's own organisation would use.
     fn write_connection_of(&self, node: usize, name: &str) {
         let folder = self.folder.path();
         let mut file = ConnectionFile::read(&folder.join("connection.json")).expect("the connection file");
@@ -294,7 +294,7 @@ fn genesis_block_that_cannot_order_is_not_joined() {
         "could never reach a quorum",
     );
 
-    // Other tools can join it, and then the doctor names the cause.
+    // Other tools can join a node with this block, and `ordain doctor` then reports the cause.
     network.join_unchecked(1, "mistyped.block");
     network.assert_fails("ordain doctor", "does not name an orderer organisation");
 }

@@ -1,4 +1,5 @@
-//! Runs the commands of `docs/services/relay.md` verbatim on free ports, after those of the preceding page.
+//! Runs the commands of `docs/services/relay.md` verbatim on free ports, after the commands of the page that precedes
+//! it.
 
 use tests::fixture::binaries;
 use tests::fixture::page::{self, Shell, Step};

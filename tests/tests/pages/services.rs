@@ -1,5 +1,5 @@
 //! Runs the commands of `docs/services/README.md` verbatim on free ports, from an empty folder to the first payment
-//! between two members. Then runs those of `votes.md` with the same members.
+//! between two members. Then runs the commands of `votes.md` with the same members.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use tests::fixture::binaries;
 use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
 
-/// The page promises six commands to the first payment.
+/// The page promises that the first payment takes six commands.
 const COMMANDS_MAX: usize = 6;
 
 /// Variable that adds a listener to the settings of all agents. With port 0, each agent gets its own port.

@@ -1,6 +1,6 @@
 //! Runs the procedures of `docs/operating/upgrade.md` on three nodes while a client submits envelopes.
 //!
-//! Both packages stand for the current binary, so this tests the rolling restart and not a change of version.
+//! Both packages are placeholders for the current binary, so this tests the rolling restart and not a change of version.
 
 use crate::runbook::Runbook;
 

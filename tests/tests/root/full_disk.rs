@@ -175,7 +175,8 @@ pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
     assert!(!cluster.members.iter().any(is_paused), "no write ever failed");
 }
 
-/// The leader has no space for a single block or log entry. The others must not depend on either.
+/// The leader has no space for even one block or log entry. The other members must not depend on the leader writing
+/// either.
 pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
     let (cluster, oracle, load) = three_under_load().await;
     let full = cluster.leader().await;
@@ -240,7 +241,7 @@ async fn assert_paused(network: &Network) {
         acknowledge: Some(Acknowledge::Accepted),
         ..BroadcastOptions::default()
     };
-    // Larger than any space left in the last page.
+    // The envelope is larger than any space left in the file's last page.
     let envelope = || signer.transaction(Bytes::from(vec![0; 20_000])).bytes;
     let told = || network.node.stderr().matches(PAUSED).count();
     let before = told();

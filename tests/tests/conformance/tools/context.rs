@@ -29,7 +29,7 @@ impl Context {
         self.folder.join(relative)
     }
 
-    /// The bytes of a file that a case names.
+    /// Reads a file that a case refers to.
     pub(crate) fn bytes(&self, relative: &str) -> Result<Vec<u8>, String> {
         std::fs::read(self.path(relative)).map_err(|error| format!("{relative}: {error}"))
     }

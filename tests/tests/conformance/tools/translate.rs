@@ -123,8 +123,9 @@ fn decode(case: &Translation, context: &Context) -> Result<(), String> {
     stable(&case.type_name, &got)
 }
 
-/// Checks that the JSON output survives a round trip. Only an empty message inside a bytes field changes: it is
-/// expanded the first time, and is null once its bytes are gone. The second encoding must therefore equal the first.
+/// Checks that the JSON output survives a round trip. Only an empty message inside a bytes field changes: the first
+/// decoding expands it, and after re-encoding has dropped its bytes it decodes as null. The second encoding must
+/// therefore equal the first.
 fn stable(type_name: &str, shown: &[u8]) -> Result<(), String> {
     let options = Options::default();
     let encode = |text: &str| {

@@ -64,7 +64,7 @@ impl Org {
         self.member("Admin")
     }
 
-    /// `Admin`, `User1` or `User2`.
+    /// Returns the identity of a member: `Admin`, `User1` or `User2`.
     pub(crate) fn member(&self, name: &str) -> SigningIdentity {
         let folder = self.paths.user_msp(&format!("{name}@{}", self.domain));
         msp_folder::signing_identity(&folder, self.name).expect("an identity")

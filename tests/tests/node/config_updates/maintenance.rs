@@ -207,7 +207,7 @@ const APPLYING: &str = "error applying config update to existing channel 'changi
 const STEPPING: &str = "config update for existing channel did not pass maintenance checks: config transaction \
                         inspection failed: ";
 
-/// Tools compare which of several faults is reported, and the start of its message (`docs/spec/rules.md` §8.4).
+/// Tools depend on which of several faults is reported, and on the start of its message (`docs/spec/rules.md` §8.4).
 #[test]
 fn invalid_bft_migration_is_rejected_with_pinned_text() {
     type Fault = fn(&mut Step);
@@ -260,14 +260,14 @@ fn invalid_bft_migration_is_rejected_with_pinned_text() {
         let left = propose(&field, &entered, |root| set_state(root, State::Normal)).expect("left");
         assert_eq!(left.orderer().consensus_type.kind, "etcdraft");
     }
-    // With V3_0, a config without them is invalid in itself.
+    // With V3_0, a config without organisation endpoints is already invalid, so this case uses V2_0.
     let told = refusal_of(&in_maintenance(&field, "V2_0"), &[no_endpoints, no_consenters]);
     let text = "consensus metadata update for channel config update is invalid: illegal orderer config detected \
                 during consensus metadata validation: endpoints of org Orderers are missing";
     assert!(told.starts_with(&format!("{APPLYING}{text}")), "{told}");
 }
 
-/// Below `V3_0`, only Ordain nodes can verify the channel's blocks, and they report that.
+/// Below capability `V3_0`, only Ordain nodes can verify the channel's blocks, and the nodes report this limitation.
 #[test]
 fn raft_migrates_to_bft_with_or_without_capability() {
     let field = Field::prepare_with(false, KeyType::P256);

@@ -17,8 +17,8 @@ const KILLS: u32 = 6;
 #[tokio::test(flavor = "multi_thread")]
 async fn new_batch_size_applies_to_the_next_block() {
     let mut field = Field::prepare(false);
-    // The batch timeout must not fire between two messages. If the old size still applies, it fires and the counts are
-    // wrong.
+    // The batch timeout must not fire between two messages. If the old batch size still applies, the timeout fires and
+    // the message counts are wrong.
     field.batch.timeout = Duration::from_secs(20);
     field.node.start();
     let genesis = field.genesis(CHANNEL, &[&field.alpha, &field.beta]);
@@ -77,8 +77,8 @@ async fn configs_and_last_config_index_survive_restart() {
     assert_eq!(bundle.orderer().batch_size.max_message_count, 7);
 }
 
-/// A reader sees a block after it is synced and before its config is applied. The response is sent after both. The node
-/// is killed as soon as either arrives.
+/// A reader sees a block after the block is synced and before its config is applied. The response is sent after both
+/// steps. The node is killed as soon as the block or the response arrives.
 #[tokio::test(flavor = "multi_thread")]
 async fn config_survives_kill_right_after_its_block() {
     let mut field = Field::start().await;

@@ -34,7 +34,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 /// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// A node that orders the channel of `spec`.
+/// Starts a node and joins it to the channel of `spec`.
 async fn running(spec: &NetworkSpec) -> Network {
     let mut network = Network::new(spec);
     network.node.start();

@@ -22,7 +22,7 @@ use tests::fixture::raw::{RawAnswers, RawConnection, Rpc, framed};
 
 use super::{TIMEOUT, running, whole_chain};
 
-/// Far below the memory that unbounded buffers would use in these tests.
+/// Memory limit, far below the memory that unbounded buffers would use in these tests.
 const RESIDENT_BYTES_MAX: u64 = 300 << 20;
 
 /// Builds a framed request that follows the chain indefinitely from `start`.

@@ -2,7 +2,7 @@
 //! and `/var`. Then tests the package in isolation.
 //!
 //! systemd cannot run inside a test. The programs in the adjacent `bin` folder replace it: they read the unit file that
-//! the page installs and execute its directives.
+//! the page installs and execute the unit's directives.
 
 pub(crate) mod package;
 
