@@ -19,7 +19,7 @@ pub enum RefusalReason {
     NeitherKind,
     /// Longer than `General.MaxRecvMsgSize`.
     TooLarge,
-    /// The consenter refused it.
+    /// The consenter rejected the message.
     Bad,
     /// The chain is stopped, or has no cluster.
     NotRunning,

@@ -23,7 +23,7 @@ pub(super) enum AuthError {
     Decode(#[from] prost::DecodeError),
     #[error("the first message is not a NodeAuthRequest")]
     NoRequest,
-    #[error("the channel is not ordered here")]
+    #[error("this node does not order the channel")]
     UnknownChannel,
     #[error("the channel does not use BFT")]
     NotBft,
@@ -104,7 +104,8 @@ impl Directory {
         Ok((channel.clone(), caller.id))
     }
 
-    /// The enrolment key of consenter `from` of `channel`, who calls this node as consenter `to`.
+    /// Returns the enrolment key of consenter `from` of `channel`. `to` is the ID by which the caller addresses this
+    /// node.
     pub(super) fn enrolment_key(
         &self,
         channel: &str,
@@ -157,7 +158,7 @@ impl Directory {
         }
     }
 
-    /// Whether a consenter of `channel` runs other software, by its last call.
+    /// Returns whether a consenter of `channel` runs another implementation, based on its last call.
     pub(super) fn is_other_software(&self, channel: &ChannelId, id: ConsenterId) -> bool {
         let channels = self.channels.read();
         let mut peers = channels

@@ -43,7 +43,8 @@ impl Expiry {
     }
 }
 
-/// Time until `end`, in seconds since 1970; zero if that has passed. None if it cannot be represented.
+/// Returns the time until `end`, which is in Unix seconds, or zero if `end` has passed. Returns `None` if a time is out
+/// of range.
 fn remaining(end: i64, now: SystemTime) -> Option<Duration> {
     let now = now.duration_since(SystemTime::UNIX_EPOCH).ok()?;
     let end = Duration::from_secs(u64::try_from(end).ok()?);

@@ -49,7 +49,7 @@ const CERTIFICATE_PAUSE: Duration = Duration::from_mins(5);
 
 /// Looks up the destination chains of incoming messages.
 pub trait Receivers: Send + Sync {
-    /// The chain of `channel`; none if this node does not order it.
+    /// Returns the chain of `channel`, or `None` if this node does not order the channel.
     fn chain(&self, channel: &ChannelId) -> Option<Arc<dyn Chain>>;
 }
 
@@ -323,7 +323,7 @@ impl Stream {
         )
     }
 
-    /// The node's limit, or the chain's if its protocol needs larger messages.
+    /// Returns the node's message size limit, or the chain's limit if its protocol needs larger messages.
     fn bytes_max(&self, channel: &str) -> usize {
         let caller = self.step.cluster.directory.caller(channel, &self.key).ok();
         let chain = caller.and_then(|(channel, _)| self.step.receivers.chain(&channel));

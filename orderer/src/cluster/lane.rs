@@ -43,7 +43,7 @@ pub(super) struct Lane {
     changed: Notify,
     link: Arc<Shared>,
     counters: Arc<Counters>,
-    /// Looked up once, so that a message takes no lock but the queue's.
+    /// Metric handles, looked up once so that sending a message takes only the queue's lock.
     series: LaneSeries,
     submit_streams: SubmitStreams,
 }
@@ -284,7 +284,7 @@ impl Lane {
             .await;
     }
 
-    /// Moves messages to `outgoing`, up to a bound; false when the lane is closed.
+    /// Moves a size-limited batch of messages to `outgoing`. Returns false if the lane is closed.
     pub(super) async fn take(&self, outgoing: &mut Outgoing) -> bool {
         self.until(|state| !state.queue.is_empty()).await;
         let mut state = self.state.lock();
@@ -319,7 +319,7 @@ impl Lane {
 /// Metrics of a lane. Lanes of the same kind and peer share them.
 #[derive(Debug)]
 struct LaneSeries {
-    /// None for lanes without a bound.
+    /// `None` for lanes without a message count limit.
     _capacity: Option<Share>,
     length: Share,
     bytes: Share,

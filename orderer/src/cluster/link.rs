@@ -180,7 +180,7 @@ impl Shared {
     }
 }
 
-/// `https://host:port`. A host that is invalid there cannot be verified either, so nothing is sent to it.
+/// Returns `https://host:port`. A host that is invalid in a URI also fails TLS verification, so nothing is sent to it.
 fn authority(target: &Target) -> Uri {
     let parsed = Uri::builder()
         .scheme("https")
@@ -217,7 +217,7 @@ impl LinkTask {
         }
     }
 
-    /// Waits until TLS can be used; none when the node stops.
+    /// Waits until the TLS settings are available. Returns `None` if the node is stopping.
     async fn current_tls(&mut self) -> Option<Arc<ClientTls>> {
         let current = self.tls.wait_for(Option::is_some).await.ok()?;
         current.clone()

@@ -1,4 +1,4 @@
-//! [`ClusterMessage`] from and to `orderer.StepRequest` and `orderer.ClusterNodeServiceStepRequest`
+//! Converts [`ClusterMessage`] to and from `orderer.StepRequest` and `orderer.ClusterNodeServiceStepRequest`
 //! (`docs/spec/wire.md` §9), without copying large payloads.
 
 use bytes::{BufMut as _, Bytes, BytesMut};

@@ -188,7 +188,7 @@ impl Cluster {
         self.lack
     }
 
-    /// Whether a member with this server certificate (PEM) is this node: its public key is the same
+    /// Returns whether the member with this PEM server certificate is this node, by comparing public keys
     /// (`docs/spec/rules.md` §12).
     pub fn is_self(&self, server_tls_cert: &[u8]) -> bool {
         let key = TlsKey::of_pem(server_tls_cert).ok();
@@ -233,7 +233,7 @@ impl Cluster {
         ))
     }
 
-    /// The first member with this node's port, and a host that its certificate is valid for.
+    /// Returns the first member that has this node's port and a host name for which this node's certificate is valid.
     pub fn at_own_address<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
         let (pair, port) = self.served.as_ref()?;
         let certificate = pair.certificate();
@@ -241,8 +241,9 @@ impl Cluster {
         members.iter().find(is_alike)
     }
 
-    /// Connects a channel to its peers. Once it is dropped, its streams end and calls for the channel are refused.
-    /// [`Transport::set_peers`] must be called within a `tokio` runtime, which runs the connections.
+    /// Creates the transport that connects a channel to its peers. Dropping the transport closes its streams, and later
+    /// calls for the channel are rejected. [`Transport::set_peers`] must be called within a `tokio` runtime, which runs
+    /// the connections.
     pub fn transport(self: &Arc<Self>, channel: &ChannelId) -> Arc<dyn Transport> {
         self.transport_speaking(Protocol::Cluster, channel)
     }
@@ -282,7 +283,7 @@ impl Cluster {
 
     /// Reads the TLS files again. If the certificate has changed, connections are replaced; its key stays the same.
     ///
-    /// On an error nothing changes.
+    /// On error, the previous settings stay in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         let mut held = self.roots.lock();
         let of_files = roots::read(&self.root_cas)?;
@@ -316,7 +317,7 @@ impl Cluster {
         self.tls.send_replace(Some(Arc::new(tls)));
     }
 
-    /// When the certificate for outgoing calls expires; none without one.
+    /// Returns the expiry time of the certificate for outgoing calls, or `None` if there is no such certificate.
     pub fn certificate_end(&self) -> Option<SystemTime> {
         end_of(self.tls.borrow().as_ref()?.certificate())
     }

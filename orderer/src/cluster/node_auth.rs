@@ -29,7 +29,8 @@ pub(super) struct NodeIdentity {
 }
 
 impl NodeIdentity {
-    /// The framed message that opens a stream to consenter `to`; none if the connection is closed, or the HSM fails.
+    /// Returns the framed message that opens a stream to consenter `to`, or `None` if the connection is closed or the
+    /// HSM fails.
     pub(super) fn opening(
         &self,
         to: ConsenterId,
@@ -98,7 +99,7 @@ fn signed_bytes(request: &NodeAuthRequest) -> Vec<u8> {
     encode(SEQUENCE, &[&fields.concat()])
 }
 
-/// The nanoseconds are not covered.
+/// Returns the seconds of the request's timestamp. The signature does not cover the nanoseconds.
 fn seconds(request: &NodeAuthRequest) -> [u8; 8] {
     let timestamp = request.timestamp.as_ref();
     timestamp.map_or(0, |timestamp| timestamp.seconds).to_le_bytes()

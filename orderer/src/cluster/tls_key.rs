@@ -72,7 +72,7 @@ pub(super) fn describe_pem(text: &[u8]) -> String {
     }
 }
 
-/// Expiry of a certificate, in seconds since 1970; none if it cannot be read.
+/// Returns the expiry time of a certificate in Unix seconds, or `None` if the certificate cannot be parsed.
 pub(super) fn valid_until(certificate: &[u8]) -> Option<i64> {
     Some(parse(certificate).ok()?.validity().not_after.timestamp())
 }

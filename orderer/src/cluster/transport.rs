@@ -73,8 +73,8 @@ impl ChannelTransport {
         })
     }
 
-    /// Keeps the route to a removed peer until its entries were sent. Envelopes are sent to another leader by their
-    /// owners.
+    /// Keeps the route to a removed peer open until its queued entries have been sent. Queued envelopes are dropped,
+    /// and their owners resend them to another leader.
     fn part(&self, route: Route) {
         let [heartbeats, _, submits] = &route.lanes;
         heartbeats.close();

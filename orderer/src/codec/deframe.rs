@@ -102,7 +102,7 @@ impl Deframer {
         Ok(Deframed::Message(self.take(bytes)))
     }
 
-    /// Moves the received bytes of a large message to the end of `message`; true when it is whole.
+    /// Appends the received bytes of a large message to `message`. Returns true when the message is complete.
     pub fn pull_large(&mut self, message: &mut Vec<u8>) -> bool {
         let bytes = self.announced.unwrap_or_default();
         let there = self.buffered.min(bytes.saturating_sub(message.len()));
@@ -144,7 +144,7 @@ impl Deframer {
         Ok(bytes)
     }
 
-    /// Removes `bytes` buffered bytes: a slice if one chunk has them all, else one copy.
+    /// Removes and returns `bytes` buffered bytes. Avoids copying if a single chunk contains all of them.
     fn take(&mut self, bytes: usize) -> Bytes {
         self.buffered -= bytes;
         match self.chunks.front_mut() {

@@ -91,7 +91,7 @@ where
         self.budget = budget;
     }
 
-    /// The next message; none at the client's half-close.
+    /// Returns the next message, or `None` when the client half-closes the stream.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let mut batch = Vec::with_capacity(1);
         self.next_batch(&mut batch, 1, usize::MAX).await?;
@@ -140,7 +140,8 @@ where
     /// afterwards.
     ///
     /// # Errors
-    /// The stream is broken. Messages before the fault were returned by earlier calls or are in `batch`.
+    /// Returns an error if the stream is broken. Messages received before the error are in `batch` or were returned by
+    /// earlier calls.
     pub async fn next_batch(
         &mut self,
         batch: &mut Vec<Bytes>,

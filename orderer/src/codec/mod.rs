@@ -80,7 +80,8 @@ impl ReplySink {
         self.send_messages(framed(message), 1).await
     }
 
-    /// Ends the stream with `status`. Without it, the stream ends as an internal error once all sinks are dropped.
+    /// Ends the stream with `status`. If this method is never called, the stream ends with an internal error once all
+    /// sinks are dropped.
     pub async fn end(&self, status: Status) {
         // Fails if the client has disconnected.
         let _ = self.replies.send(Reply::End(Box::new(status))).await;
@@ -170,7 +171,8 @@ fn trailers(status: &Status) -> HeaderMap {
     trailers
 }
 
-/// A sink for up to `replies_max` queued replies, and the response that carries them. `call` ends with it.
+/// Creates a sink for up to `replies_max` queued replies, and the response that carries them. `call` is completed when
+/// the response ends.
 pub fn reply_channel(replies_max: usize, call: Call) -> (ReplySink, Response<ReplyBody>) {
     let (sender, replies) = mpsc::channel(replies_max);
     let sent = call.method().messages_sent().clone();

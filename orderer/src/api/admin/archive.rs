@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::{prune, reply};
 use crate::multichannel::retention::{Acceptance, PruneError};
 
-/// Both ends are included.
+/// An inclusive range of block numbers.
 #[derive(Serialize)]
 pub(super) struct RangeJson {
     from: u64,

@@ -14,7 +14,7 @@ use sdk::participation::keys::{KEYS_PATH, KeyStatus, TlsCertificates};
 use super::reply;
 use crate::cause::Cause;
 
-/// Far more than two certificates need.
+/// Maximum request body size, which is far more than two certificates need.
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// The keys of this node. Both calls read files.

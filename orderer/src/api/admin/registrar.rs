@@ -130,7 +130,7 @@ pub enum BlockChoice {
     Number(BlockNumber),
 }
 
-/// Why a block was not returned. All are 404.
+/// The reason a block was not returned. All variants map to HTTP 404.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FetchError {
     #[error("channel does not exist")]
@@ -138,7 +138,7 @@ pub enum FetchError {
     /// This node is a follower of the channel. Tools interpret this to mean that it is not a member.
     #[error("channel is not ready, he is a follower")]
     Follower,
-    /// Above the tip.
+    /// The requested block number is above the tip.
     #[error("no such block number [{}] in index", .0.0)]
     NoBlock(BlockNumber),
     #[error(

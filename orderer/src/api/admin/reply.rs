@@ -109,7 +109,7 @@ pub(super) fn info(channel: &ChannelInfo) -> Response<Body> {
     uncached(json(StatusCode::OK, &info_json(channel)))
 }
 
-/// 201 with the channel that was joined or updated.
+/// Builds a 201 response that describes the joined or updated channel.
 pub(super) fn created(channel: &ChannelInfo) -> Response<Body> {
     let reply = json(StatusCode::CREATED, &info_json(channel));
     with_text(reply, LOCATION, &channel_path(&channel.name))

@@ -115,7 +115,7 @@ async fn join_recent<R: Registrar>(api: Api<R>, request: Request) -> Response<Bo
         return not_acceptable();
     }
     let at = match request.uri().query().map(|query| query.strip_prefix("at=")) {
-        Some(None) => return bad_request("invalid query: the only parameter is at"),
+        Some(None) => return bad_request("invalid query: the only supported parameter is 'at'"),
         value => value
             .flatten()
             .map(|value| value.replace("%40", "@").parse::<TrustedBlock>()),
@@ -281,7 +281,7 @@ async fn channel_archive<R: Registrar>(
         Err(refusal) => return refusal,
     };
     if uri.query().is_some() {
-        return bad_request("this path takes no parameters; GET is the dry run");
+        return bad_request("this path does not accept parameters; use GET for a dry run");
     }
     match api.registrar.accept_archive(&channel, method == Method::GET) {
         Some(accepting) => archive::response(&accepting.await),

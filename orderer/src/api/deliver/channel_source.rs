@@ -78,7 +78,7 @@ impl Source for ChannelSource {
             return async move { Err(ReadError::Pruned { block, first }) }.boxed();
         }
         let reading = tokio::task::spawn_blocking(move || gather(reader.iter(first), end));
-        // After a panic there are no blocks, which the stream reports.
+        // If the read panics, return no blocks. The stream reports the empty result as an error.
         async move { reading.await.unwrap_or_else(|_| Ok(Vec::new())) }.boxed()
     }
 

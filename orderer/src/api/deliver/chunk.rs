@@ -11,7 +11,7 @@ pub(super) struct Chunk {
     /// Prefix of the block; empty for later parts.
     pub(super) head: Bytes,
     pub(super) bytes: Bytes,
-    /// Offset of the next part; none at the end of the block.
+    /// Offset of the next part, or `None` at the end of the block.
     pub(super) next: Option<usize>,
 }
 

@@ -64,13 +64,14 @@ impl Link {
         self.newest().await.map(|newest| newest.height())
     }
 
-    /// The source's TLS certificate, in DER; none without TLS.
+    /// Returns the source's DER-encoded TLS certificate, or `None` if TLS is disabled.
     pub async fn certificate(&self) -> Result<Option<Bytes>, SourceError> {
         let connection = self.puller.connect_shared(&self.endpoint).await?;
         Ok(connection.server_certificate().cloned())
     }
 
-    /// [`height`](Self::height), and the source's TLS certificate in DER; none without TLS.
+    /// Returns the [`height`](Self::height) and the source's DER-encoded TLS certificate. The certificate is `None` if
+    /// TLS is disabled.
     pub async fn height_and_certificate(&self) -> Result<(Height, Option<Bytes>), SourceError> {
         let certificate = self.certificate().await?;
         self.height().await.map(|height| (height, certificate))
@@ -195,7 +196,7 @@ fn one(position: Position) -> Seek {
     }
 }
 
-/// The next block of a stream; none at its end.
+/// Returns the next block of a stream, or `None` when the stream ends.
 pub async fn next(stream: &mut DeliverStream) -> Result<Option<SealedBlock>, SourceError> {
     stream.next().await.map_err(source_error)
 }

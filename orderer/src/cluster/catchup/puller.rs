@@ -69,7 +69,7 @@ impl Puller {
         })
     }
 
-    /// Reads the files again, for new connections. On an error nothing changes.
+    /// Reloads the TLS files for new connections. On error, the previous settings stay in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         if let Some(tls) = &self.tls {
             tls.reload()?;
@@ -104,7 +104,7 @@ impl Puller {
         endpoints::sources(config, &self.consenters)
     }
 
-    /// The consenters in `config`; empty if it has none that can be read.
+    /// Returns the consenters in `config`, or an empty list if there are none or they cannot be read.
     pub fn members(&self, config: &Bundle) -> Vec<Member> {
         let members = self.consenters.members(config, &ConsenterMetadata::default());
         members.ok().flatten().unwrap_or_default()

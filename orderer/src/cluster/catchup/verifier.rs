@@ -30,12 +30,12 @@ pub struct Anchor {
     pub hash: Hash,
 }
 
-/// Follows a chain. An error does not change its state.
+/// Verifies consecutive blocks of a chain. A failed verification leaves the verifier unchanged.
 #[derive(Clone, Debug)]
 pub struct Verifier {
     pub(super) chain: ChainVerifier,
     anchor: Option<Anchor>,
-    /// Proves the blocks before a migration to BFT, once the channel is known to be of that type.
+    /// Proves the blocks that precede a migration to BFT. Set once the channel is known to use BFT.
     pub(super) ancestry: Option<Ancestry>,
 }
 
@@ -117,7 +117,7 @@ impl Verifier {
         })
     }
 
-    /// The ancestry that the next block must be part of, since its signatures do not prove it.
+    /// Returns the ancestry that must contain the next block, if the block's signatures are not sufficient proof.
     fn required_ancestry(&self) -> Option<&Ancestry> {
         self.ancestry.as_ref().filter(|_| !requires_quorum(&self.chain))
     }

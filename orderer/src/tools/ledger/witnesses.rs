@@ -1,6 +1,6 @@
 //! Checks a chain against the index, the raft log, and markers of joins and removals.
 //!
-//! Opening index or raft log writes to them, so copies in a temporary folder are checked.
+//! Opening the index or the raft log modifies it, so the checks run on copies in a temporary folder.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -46,18 +46,18 @@ pub(super) fn next_for_log(config: &Bundle) -> &'static str {
     }
 }
 
-/// Copies of index and raft log, and this node's identity.
+/// Copies of the index and the raft log, and this node's identity.
 pub(super) struct Witnesses {
     index: Option<SledIndex>,
     logs: StoppedLogs,
-    /// None without settings or TLS.
+    /// This node's keys, or `None` if the settings or the TLS certificate are unavailable.
     own: Option<OwnKey>,
     /// Declared last, so that the copies are deleted after they are closed.
     copies: Option<TempDir>,
 }
 
 impl Witnesses {
-    /// Copies index and raft log, unless a node runs.
+    /// Copies the index and the raft log, unless a node is running on the folder.
     pub(super) fn gather(folder: &Folder, report: &mut Report) -> Result<Self, Failure> {
         let mut gathered = Self {
             index: None,
@@ -75,7 +75,7 @@ impl Witnesses {
         match &folder.config {
             None => report
                 .notes
-                .push("raft logs were not checked: that needs the node's orderer.yaml".to_owned()),
+                .push("raft logs were not checked: the check requires the node's orderer.yaml".to_owned()),
             Some(config) => {
                 gathered.logs = StoppedLogs::open_copies(config, copies.path(), copy)?;
                 gathered.own = OwnKey::read(&config.general).ok();

@@ -14,7 +14,8 @@ use crate::codec::MessageStream;
 use crate::codec::budget::LARGE_BYTES_MIN;
 use crate::tasks;
 
-/// Messages checked together: enough for batch verification, few enough to spread over the pool.
+/// Maximum number of messages validated together. It is large enough for batch verification and small enough to spread
+/// work across the pool.
 const BATCH_COUNT_MAX: usize = reply::SUCCESSES_MAX;
 /// Size in bytes at which a batch is closed.
 const BATCH_BYTES_MAX: usize = 1 << 20;

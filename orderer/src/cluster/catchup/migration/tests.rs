@@ -99,7 +99,7 @@ async fn blocks_forged_under_the_raft_config_are_not_stored() {
 async fn block_with_one_signature_proves_no_fork_under_bft() {
     let members = Members::start().await;
     members.serve(0..1, &members.forged);
-    // Also for a member that has missed the migration.
+    // The same applies to a member that missed the migration.
     for height in [43, 20] {
         let source = ChannelSource::new(puller(), MemoryLedger::with_blocks(&members.real[..height]));
         assert_eq!(in_time(source.find_fork(members.first.clone())).await, None);

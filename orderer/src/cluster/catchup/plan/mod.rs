@@ -216,7 +216,7 @@ impl Plan {
         }
         let bytes = block.bytes().len();
         if bytes > self.limits.block_bytes_max {
-            let what = format!("block {got} has {bytes} bytes");
+            let what = format!("block {got} is too large ({bytes} bytes)");
             return self.failed(id, SourceError::Malformed(cause(what)), now);
         }
         fetch.next = due.next();

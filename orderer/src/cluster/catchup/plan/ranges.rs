@@ -146,7 +146,8 @@ impl Plan {
         self.free_range(last).or_else(|| self.hedge(last, now))
     }
 
-    /// The lowest missing blocks up to `last` that no source sends, as far as the buffer allows.
+    /// Returns the lowest range of missing blocks, up to `last`, that no source is sending. The range is limited by the
+    /// buffer size.
     fn free_range(&self, last: BlockNumber) -> Option<Range> {
         let mut first = self.missing;
         loop {
@@ -251,7 +252,7 @@ impl Plan {
                 continue;
             }
             let has_room = expected + self.block_bytes <= self.limits.buffer_bytes;
-            // Nothing leaves the buffer before this block is received.
+            // Read this block even if the buffer is full, because no other block can leave the buffer until it arrives.
             let must = is_head(fetch) && !self.received.contains_key(&self.next) && self.is_all_waiting();
             if has_room || must {
                 expected += self.block_bytes;
@@ -268,7 +269,7 @@ impl Plan {
         fetches.filter(|fetch| fetch.reading.is_some()).count()
     }
 
-    /// True while all received blocks wait for the next one, and none is being written.
+    /// Returns true if all received blocks are waiting for the next missing block and no block is being written.
     fn is_all_waiting(&self) -> bool {
         let waiting: usize = self.received.values().map(|one| one.block.bytes().len()).sum();
         self.held_bytes == waiting

@@ -116,11 +116,11 @@ impl SourceError {
 #[derive(Clone, Debug)]
 pub(super) struct Fetch {
     pub(super) next: BlockNumber,
-    /// The last requested block; none for the stream that follows the channel.
+    /// The last requested block, or `None` for the stream that follows the channel.
     pub(super) last: Option<BlockNumber>,
     /// Start time of the pending read, if any.
     pub(super) reading: Option<Duration>,
-    /// When its last block was received, or when it was requested.
+    /// The time when the stream's last block was received, or when the stream was requested.
     pub(super) progress: Duration,
 }
 
@@ -144,13 +144,13 @@ pub(super) struct Source {
     pub(super) state: State,
     /// The reported height; 0 before the first probe and after a failure.
     pub(super) height: Height,
-    /// When it was reported.
+    /// The time when the height was reported.
     pub(super) height_at: Duration,
-    /// The highest height that it ever reported.
+    /// The greatest height that the source has ever reported.
     height_max: Height,
     /// Time of the next probe, if the source is idle.
     pub(super) probe_at: Duration,
-    /// Failures since its last valid block.
+    /// Number of failures since the source's last valid block.
     strikes: u32,
     /// Consecutive probes that found no new blocks.
     empty_probes: u32,

@@ -32,7 +32,7 @@ pub(super) struct History {
     pub(super) signers: Arc<Bundle>,
     /// The config in effect after the tip.
     pub(super) config: Arc<Bundle>,
-    /// The channel rejects duplicates, and the orderer lacks some of its [newest] blocks.
+    /// True if the channel rejects duplicates and the orderer is missing some of the channel's [newest] blocks.
     pub(super) lacks_newest: bool,
 }
 

@@ -45,7 +45,8 @@ const COMPARE_TIME: Duration = Duration::from_millis(500);
 /// The initial blocks of a ledger.
 #[derive(Debug)]
 pub struct RecentBlocks {
-    /// Ascending: blocks 0 and 1, each config block with the one before it, and the tip; on a BFT channel also the newest blocks.
+    /// In ascending order: blocks 0 and 1, each config block and its predecessor, and the tip. On a BFT channel, the
+    /// newest blocks are included as well.
     pub blocks: Vec<SealedBlock>,
     /// The config in effect after the tip.
     pub config: Arc<Bundle>,
@@ -67,7 +68,8 @@ impl RecentBlocks {
     }
 }
 
-/// Fetches from the orderers that `join` lists. The tip is `at`, or else the newest block of one of them.
+/// Fetches recent blocks from the orderers listed in `join`. The tip is `at` if specified, and otherwise the newest
+/// block of one of those orderers.
 pub async fn fetch(
     puller: Arc<Puller>,
     join: JoinBlock,

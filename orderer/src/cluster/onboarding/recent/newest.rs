@@ -14,13 +14,14 @@ const RANGE_BLOCKS_MAX: u64 = 1024;
 const RANGE_BYTES_MAX: usize = 2 * HISTORY_BYTES;
 
 pub(super) struct NewestBlocks {
-    /// Consecutive and descending, from the block before the tip. Not verified.
+    /// Consecutive unverified blocks in descending order, starting with the block before the tip.
     pub(super) blocks: Vec<SealedBlock>,
-    /// False if the orderer lacks some of them.
+    /// False if the orderer is missing some of the required blocks.
     pub(super) is_complete: bool,
 }
 
-/// Goes back from `tip` through the first block outside of the history, but not to block 0.
+/// Fetches blocks backwards from `tip`, up to and including the first block outside the history window. Block 0 is
+/// never fetched.
 pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks, ProofError> {
     let mut window = HistoryWindow::default();
     window.includes(&decode(tip)?);
@@ -60,7 +61,8 @@ pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks
     Ok(NewestBlocks { blocks, is_complete })
 }
 
-/// None if several blocks together exceed [`RANGE_BYTES_MAX`].
+/// Fetches a range of blocks. Returns `None` if the range has several blocks and their total size exceeds
+/// [`RANGE_BYTES_MAX`].
 async fn fetch_range(
     link: &Link,
     first: BlockNumber,

@@ -71,7 +71,7 @@ async fn by_majority(puller: &Arc<Puller>, tip: &SealedBlock, config: &Bundle) -
         async move { (index, confirm(puller, member, tip, config).await) }
     };
     let mut asked: FuturesUnordered<_> = (0..members.len()).map(ask).collect();
-    // By key, since one node may be listed twice.
+    // Count confirmations by key, because one node may be listed twice.
     let (mut keys, mut failures) = (BTreeSet::new(), Vec::new());
     let consenters = members.len();
     while let Some((index, answer)) = asked.next().await {
