@@ -43,9 +43,9 @@ pub enum PaymentError {
     /// The state comes from a backup and may be outdated.
     #[error(
         "the payment channel was restored from a backup and will be closed once the partner or a guard \
-         provides its newest state; start one of them. If neither has that state, `payment close \
-         --from-backup` closes the channel with the state in the backup, and payments received since the \
-         backup are lost"
+         provides its newest state; start the partner's agent or a guard. If neither has that state, \
+         `payment close --from-backup` closes the channel with the state in the backup, and payments \
+         received since the backup are lost"
     )]
     Unchecked,
     /// The records were an old copy.

@@ -98,7 +98,7 @@ impl Instances {
             return;
         }
         let outcome = if other.is_refused {
-            "the partner keeps that connection, so this agent cannot pay it"
+            "the partner keeps that connection, so this agent cannot pay the partner"
         } else {
             "the partner keeps this agent's connection"
         };

@@ -71,13 +71,14 @@ impl Payments {
             let (who, unopened_max, channels_max) = (who[index], UNOPENED_MAX[index], CHANNELS_MAX[index]);
             if taken.unopened >= unopened_max {
                 return Err(format!(
-                    "it has reached its limit of {unopened_max} payment channels that {who} but that are not \
-                     yet in a block; complete their opening, or wait until they expire"
+                    "the agent has reached its limit of {unopened_max} payment channels that {who} but that \
+                     are not yet in a block; finish opening those channels, or wait until they expire"
                 ));
             }
             if taken.channels >= channels_max {
                 return Err(format!(
-                    "it has reached its limit of {channels_max} payment channels that {who}; finish some of them"
+                    "the agent has reached its limit of {channels_max} payment channels that {who}; finish \
+                     some of those channels"
                 ));
             }
         }
@@ -89,9 +90,9 @@ impl Payments {
                 let has = taken.deposits.get(asset).copied().unwrap_or(0);
                 if *amount > 0 && has.saturating_add(*amount) > limit {
                     return Err(format!(
-                        "it has deposited {has} {asset} into payment channels that {who}, and its limit is \
-                         {limit}; finish one of them, request a smaller deposit, or wait 20 minutes if one \
-                         was not opened"
+                        "the agent has deposited {has} {asset} into payment channels that {who}, and its \
+                         limit is {limit}; finish one of those channels, request a smaller deposit, or wait \
+                         20 minutes for any unopened channel to expire"
                     ));
                 }
             }

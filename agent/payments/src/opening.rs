@@ -246,8 +246,9 @@ impl Payments {
         let body = Bytes::from(params.encode_to_vec());
         let organisation = self.0.links.organisation(from);
         let current = self.gate().check();
-        let current = current
-            .map_err(|why| format!("it is not accepting offers at the moment: {why}; try again later"));
+        let current = current.map_err(|why| {
+            format!("the agent is not accepting offers at the moment: {why}; try again later")
+        });
         let signed = current.and_then(|current| {
             self.validate_offer(from, &organisation, &params, &body, &offer.signature)?;
             Ok(self.sign_open(&body, &current))
@@ -312,12 +313,14 @@ impl Payments {
             let allowed = self.0.terms.accept.get(name).copied().unwrap_or(0);
             if *amount > allowed {
                 return Err(format!(
-                    "it deposits at most {allowed} {name} automatically, but {amount} was requested"
+                    "the agent deposits at most {allowed} {name} automatically, but {amount} was requested"
                 ));
             }
             let balance = self.0.replica.read(|state| asset::balance(state, own, name));
             if balance.map_err(|error| error.to_string())? < *amount {
-                return Err(format!("its available balance is less than {amount} {name}"));
+                return Err(format!(
+                    "the member's available balance is less than {amount} {name}"
+                ));
             }
         }
         Ok(())

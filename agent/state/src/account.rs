@@ -20,7 +20,8 @@ use sha2::{Digest as _, Sha256};
 const DOMAIN: &[u8] = b"ordain/1";
 /// Number of signatures per verification batch.
 const BATCH: usize = 64;
-/// A failed batch is verified again in parts of this size, and a failed part one signature at a time.
+/// A batch that fails verification is verified again in parts of this size. A part that fails is verified one signature
+/// at a time.
 const PART: usize = 8;
 /// Cached, because querying the CPU count reads files, which takes longer than verifying a signature.
 static PROCESSORS: LazyLock<usize> =

@@ -21,12 +21,12 @@ pub struct TaskGroup {
 pub type Life = TaskGroup;
 
 impl TaskGroup {
-    /// Runs a task until it finishes or the group stops. A panic stops the group. Without the replica, for example,
-    /// payments would continue while disputes went unnoticed.
+    /// Runs a task until it finishes or the group stops. A panic stops the whole group, because the tasks depend on
+    /// each other. For example, if only the replica stopped, payments would continue while disputes went unnoticed.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let over = self.over.clone();
-        // Boxed, since every enclosing future would otherwise reserve space for it again, and there can be thousands of
-        // tasks.
+        // The future is boxed, because every enclosing future would otherwise reserve space for it again, and there can
+        // be thousands of tasks.
         let work = AssertUnwindSafe(Box::pin(work)).catch_unwind();
         self.tasks.spawn(async move {
             if let Some(Err(_)) = over.run_until_cancelled(work).await {

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use protos::TxId;
 
-/// A call asks for its receipt right after the block, so only the changes of the last few blocks matter.
+/// Maximum number of changes retained. A call requests its receipt right after the block, so only the changes of the
+/// last few blocks are needed.
 const RECENT_MAX: usize = 4096;
 
 /// Identifies a transaction on the ordering channel.

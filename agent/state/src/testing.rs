@@ -328,7 +328,7 @@ impl Chain {
         );
     }
 
-    /// Submits a setup and adds an empty block, in which it takes effect unless it names a later one.
+    /// Submits a setup and adds an empty block. The setup takes effect in that block unless it specifies a later block.
     pub fn activate(&mut self, setup: &Setup) -> Code {
         let codes = self.send(vec![self.signed_setup(setup)]);
         self.send(Vec::new());

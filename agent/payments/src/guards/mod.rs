@@ -337,7 +337,7 @@ impl GuardedChannel {
                 ));
             }
             Some(format!(
-                "the guard {name} does not accept its states: {}",
+                "the guard {name} does not accept the payment channel's states: {}",
                 guard.trouble()?
             ))
         });

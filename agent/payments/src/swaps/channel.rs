@@ -4,8 +4,8 @@
 //! completes it. A follower that has withdrawn its offer signs a *void* instead: the old balances with a higher
 //! version, which the leader completes.
 //!
-//! A member therefore has at most one half-signed state, and only the leader's moves funds. With two such states, the
-//! partner could complete both and register one on each ledger.
+//! A member therefore has at most one half-signed state, and only the leader's half-signed state moves funds. With two
+//! half-signed states, the partner could complete both and register one on each ledger.
 
 use bytes::Bytes;
 
@@ -60,7 +60,7 @@ impl Channel {
             .state_or_first(pending.as_ref().or(newest.as_ref()))
     }
 
-    /// The params, once both have signed them.
+    /// Returns the params once both members have signed them.
     pub(super) fn signed_params(&self) -> Option<&Signed> {
         let params = self.record.params.as_ref();
         params.filter(|params| !params.leader.is_empty() && !params.follower.is_empty())
@@ -172,7 +172,8 @@ impl Channel {
         }
     }
 
-    /// Handles the latest state from the partner or a guard. A restored member has been waiting for it and now closes.
+    /// Handles the latest state from the partner or a guard. A restored member has been waiting for this state and now
+    /// closes the swap channel.
     pub(super) fn take_newest(&mut self, newest: Option<&Signed>, is_open: bool) {
         self.record.is_closing |= self.record.is_restored;
         let is_newer = |signed: &&Signed| {

@@ -18,7 +18,7 @@ pub(crate) enum Undefended {
     #[error("the deposits are not recorded on channel {channel} yet; try again once they are")]
     NotOpen { channel: String },
     #[error(
-        "channel {channel} has paid out, or its dispute window has ended or is about to; do not rely on this state"
+        "channel {channel} has paid out, or its dispute window has ended or is about to end; do not rely on this state"
     )]
     Ended { channel: String },
     #[error(transparent)]
@@ -91,7 +91,7 @@ impl Swaps {
         Ok(())
     }
 
-    /// Like [`confirm`](Self::confirm), but waits briefly for closed gates, as after a start.
+    /// Like [`confirm`](Self::confirm), but waits briefly for closed gates to open, for example after startup.
     pub(super) async fn confirm_soon(
         &self,
         agreement: &Agreement,

@@ -48,7 +48,8 @@ pub(super) fn of_member(channel: &Channel, views: &Views) -> Duties {
 
 /// Whether the member has to start the dispute on the ledger at `ledger_index`, because the watcher cannot copy one from the other ledger.
 pub(super) fn must_close(channel: &Channel, views: &Views, ledger_index: usize) -> bool {
-    // A final state needs no close request. After a rollback the member may have a newer state, which does need one.
+    // A final state needs no close request. After a rollback the member may have a newer state, which does need a close
+    // request.
     let is_copied = |dispute: &Dispute| {
         dispute.closer.is_some()
             || register(&channel.agreement, &channel.watched(), views, ledger_index, None).is_some()
@@ -95,8 +96,8 @@ pub(super) fn waiver(
     })
 }
 
-/// Returns whether the leader can waive its extra time after the window, which is safe once both ledgers have the last
-/// state that it will ever sign.
+/// Returns whether the leader can waive its extra time after the window. Waiving is safe once both ledgers have the
+/// last state that the leader will ever sign.
 fn can_waive(channel: &Channel, views: &Views) -> bool {
     let has_last = |view: &View| {
         channel.agreement.state_or_first(view.registered()).version == channel.last_signed().version
@@ -107,7 +108,8 @@ fn can_waive(channel: &Channel, views: &Views) -> bool {
         && views.iter().all(|view| view.as_ref().is_some_and(has_last))
 }
 
-/// The state or dispute that the ledger at `ledger_index` lacks.
+/// Returns the message that registers a state or dispute that is missing from the ledger at `ledger_index`, if one is
+/// due.
 fn register(
     agreement: &Agreement,
     watched: &Watched,

@@ -17,7 +17,7 @@ struct Half {
 }
 
 impl Swaps {
-    /// Runs until the ledger at `place` has paid out, and its arbitrator has recorded that.
+    /// Runs until the ledger at `place` has paid out and its arbitrator has recorded the payout.
     pub(super) async fn arbitrate(self, entry: watch::Receiver<Entry>, place: usize) {
         let agreement = entry.borrow().channel.agreement.clone();
         let Some(ledger) = self.ledgers_of(&agreement)[place] else {

@@ -58,7 +58,8 @@ impl Swaps {
             self.store_newer(&agreement, organisation, Some(from), watched)
                 .await?
         };
-        // A different state is not a confirmation. It shows the member that its records are an old copy.
+        // A response with a different state is not a confirmation. That response shows the member that the member's
+        // records are an old copy.
         if kept.newest == sent {
             self.confirm(&agreement, sent.as_ref())?;
         }

@@ -72,7 +72,7 @@ pub(crate) use {confirm::Undefended, guard::Refusal};
 
 /// Longest time between two checks of all swap channels, and between two repetitions of a message.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum interval between checks, so that a burst of blocks triggers only a few.
+/// Minimum interval between checks, so that a burst of blocks triggers only a few checks.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Capacity of the queue of messages from partners and guards. Excess messages are dropped, because they will be
 /// resent.
@@ -130,8 +130,8 @@ struct Shared {
     guarded: Mutex<BTreeMap<GuardedId, (Agreement, Guarded)>>,
     /// Cancelled to close the handles of an application.
     handles: Mutex<BTreeMap<Id, Ct>>,
-    /// Held while a record is changed and written. The watcher never takes it, so a full disk cannot delay refuting an
-    /// old state.
+    /// Held while a record is changed and written. The watcher never takes this lock, so a full disk cannot delay
+    /// refuting an old state.
     turn: tokio::sync::Mutex<()>,
     /// The swap channel whose new state is being written.
     signing: Mutex<Option<Id>>,
@@ -161,7 +161,7 @@ struct Entry {
 
 impl Swaps {
     /// Resumes the swap channels in the records of these members, which must share one account. The background tasks
-    /// stop with those of the first member. Must be called within a runtime, once per member.
+    /// stop when the first member's tasks stop. Must be called within a runtime, once per member.
     pub fn start(ledgers: Vec<SwapLedger>) -> Result<Self, SwapError> {
         let first = &ledgers.first().ok_or(SwapError::Members)?.payments.0;
         let (task_group, key) = (first.task_group.clone(), first.key.clone());

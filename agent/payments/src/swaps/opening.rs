@@ -27,7 +27,7 @@ const CHANNELS_MAX: [usize; 2] = [100, 500];
 /// Maximum number of this account's swap channels to list from a ledger.
 const LISTED_MAX: usize = 10_000;
 
-/// Terms of a new swap channel. The deposits must name two assets from two different ordering channels.
+/// Terms of a new swap channel. The deposits must specify two assets from two different ordering channels.
 #[derive(Clone, Debug)]
 pub struct SwapOpening {
     /// The other member, by its name in the settings of either ordering channel, or its account.
@@ -209,7 +209,8 @@ impl Swaps {
         let allowed = terms.accept.get(asset).copied().unwrap_or(0);
         if amount > allowed {
             return Err(format!(
-                "it deposits at most {allowed} {asset} automatically, but {amount} was requested (Channel.Accept)"
+                "the agent deposits at most {allowed} {asset} automatically, but {amount} was requested \
+                 (Channel.Accept)"
             ));
         }
         let deposit = |channel: &Channel| {
@@ -232,14 +233,15 @@ impl Swaps {
             let (count_max, limit) = (CHANNELS_MAX[at], terms.deposits_max(asset)[at]);
             if channels.len() >= count_max {
                 return Err(format!(
-                    "it has reached its limit of {count_max} swap channels that {who} opened; finish some of them"
+                    "the agent has reached its limit of {count_max} swap channels that {who} opened; finish \
+                     some of those channels"
                 ));
             }
             let has = channels.iter().map(deposit).fold(0, u64::saturating_add);
             if amount > 0 && has.saturating_add(amount) > limit {
                 return Err(format!(
-                    "it has deposited {has} {asset} into swap channels that {who} opened, and its limit is \
-                     {limit}; finish one of them, or request a smaller deposit"
+                    "the agent has deposited {has} {asset} into swap channels that {who} opened, and its \
+                     limit is {limit}; finish one of those channels, or request a smaller deposit"
                 ));
             }
         }

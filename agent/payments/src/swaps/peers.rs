@@ -88,8 +88,8 @@ impl SwapLedger {
             .say(to, messages.into_iter().map(carry).collect());
     }
 
-    /// Returns the guards that have been reached, excluding the partner, which must not get the permit or receive a
-    /// state before the other guards.
+    /// Returns the guards that have been reached. The partner is excluded, because it must not get the permit or
+    /// receive a state before the other guards.
     fn guards_against(&self, partner: Account) -> Vec<Account> {
         let member = &self.payments.0;
         let guards = self.guards.get_or_init(|| {
@@ -245,7 +245,8 @@ impl Swaps {
                 }
             }
         }
-        // If the partner got a signature before a guard had the state, it could register that state on only one ledger.
+        // If the partner received a signature before a guard had the state, the partner could register that state on
+        // only one ledger.
         if let Some(ledger) = self.link_to(&channel.agreement, channel.partner())
             && self.is_guarded(entry)
         {

@@ -68,8 +68,8 @@ impl Swaps {
         own.chain(guarded).collect()
     }
 
-    /// Starts the dispute while a close is blocked on the disk. This is as safe as a close by the partner, so it need
-    /// not survive a restart.
+    /// Starts the dispute while a close is blocked on a disk write. Starting the dispute is as safe as a close by the
+    /// partner, so the decision does not need to survive a restart.
     pub(super) async fn close_unrecorded(&self, id: &Id) -> Infallible {
         loop {
             sleep(POLL_INTERVAL).await;

@@ -44,8 +44,9 @@ impl ChannelTask {
         is_live?.then_some(Admitted(current))
     }
 
-    /// Grants or rejects a pending request to delete the record, once the gate is open. A record with a signed state is never
-    /// treated as a failed offer: it stays until the ordering channel shows that it cannot be opened any more.
+    /// Grants or rejects a pending request to delete the record, once the gate is open. A record with a signed state is
+    /// never treated as a failed offer: the record is kept until the ordering channel shows that the payment channel
+    /// can no longer be opened.
     pub(super) fn admit_removal(&mut self) -> Option<Current> {
         if !self.is_removal_requested {
             return None;

@@ -21,8 +21,8 @@ use state::modules::settlement::revealed_at;
 use state::modules::{clock, setup};
 use state::store::StoreError;
 
-/// No payment is forwarded for an incoming lock until the guards have verified the record: it may be an old copy, or the agent
-/// may have stopped before a guard had the lock.
+/// No payment is forwarded for an incoming lock until the guards have verified the record. The record may be an old
+/// copy, or the agent may have stopped before a guard received the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verification {
     Pending,
@@ -66,7 +66,8 @@ impl ChannelTask {
         for error in kept.into_iter().filter_map(Result::err) {
             tracing::error!("cannot store a preimage, so its lock is not settled: {error}");
         }
-        // Expiries need the current beat. The preimages come first, since revealing never waits for the gate.
+        // Checking expiries requires the current beat. The preimages are stored first, because revealing a preimage
+        // never waits for the gate.
         let current = self.handle.closing.run_until_cancelled(self.payments.current());
         matches!(current.await, Some(Ok(_)))
     }
@@ -131,7 +132,7 @@ impl ChannelTask {
         })
     }
 
-    /// Updates the registry of locks, with the reasons for cancelled outgoing ones.
+    /// Updates the lock registry and records the reason for each cancelled outgoing lock.
     pub(super) fn note_locks(&mut self, decided: &[Request]) {
         let locks = self.pair.locks();
         let had_locks = std::mem::replace(&mut self.has_locks, !locks.is_empty());
@@ -152,7 +153,8 @@ impl ChannelTask {
         registry.set(&self.id, self.is_usable(), locks);
     }
 
-    /// Releases the locks for forwarding once the guards have verified the record. Later states wait for a guard in their step.
+    /// Releases the locks for forwarding once the guards have verified the record. For later states, the step that
+    /// signs the state waits for a guard.
     pub(super) fn verify_locks(&mut self) {
         if self.verification == Verification::Done {
             return;

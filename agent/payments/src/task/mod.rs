@@ -57,7 +57,7 @@ pub(super) enum Command {
     OldCopy(Box<Newest>),
     /// The payment channel is open on the ordering channel.
     Opened,
-    /// A dispute has started, or is about to.
+    /// A dispute has started or is about to start.
     Stop(oneshot::Sender<()>),
     /// The payment channel is paid out or was never opened. The task verifies this before it deletes the record.
     Gone,
@@ -126,8 +126,8 @@ struct Effects {
     removal: Option<Current>,
 }
 
-/// Thousands of these tasks are idle, so the future of a step is boxed and freed after it. The pair is boxed because a
-/// future reserves space for each move of a value.
+/// Runs the task. Thousands of these tasks are idle, so the future of each step is boxed and freed when the step ends.
+/// The pair is boxed because a future reserves space for each move of a value.
 pub(super) async fn run(
     payments: Payments,
     id: Id,
@@ -291,8 +291,8 @@ impl ChannelTask {
         }
     }
 
-    /// Returns whether to request the partner's states. The opener has nothing to lose before the opening, and the
-    /// partner may not know the payment channel yet.
+    /// Returns whether to request the partner's states. The member that opens the payment channel has nothing to lose
+    /// before the opening, and the partner may not have a record of the channel yet.
     fn must_compare(&self) -> bool {
         let record = self.pair.record();
         let is_known = record.part() == Part::Follower || self.handle.is_open.load(Ordering::Relaxed);
@@ -369,7 +369,8 @@ impl ChannelTask {
         if steps.subs.values().any(|step| step.is_newer) {
             subs = self.pair.shown_subs();
         }
-        // A full disk may delay the write beyond the dispute window, so this agent's watcher does not wait for it.
+        // A full disk may delay the write beyond the dispute window, so the states are published to the local watcher
+        // without waiting for the write.
         let (guarded, written) = (&self.handle.guarded, self.payments.0.store.write(writes));
         let (written, published) = tokio::join!(written, guarded.publish_here(ledger, &subs));
         written?;
@@ -379,7 +380,7 @@ impl ChannelTask {
                 "payment channel {id}: cannot publish the newest state to the local watcher: {error}"
             );
         }
-        // Only after the write, so that a remote guard is never ahead of intact records.
+        // Publish to remote guards only after the write, so that a remote guard is never ahead of intact records.
         guarded.publish_elsewhere(ledger, &subs).await;
         drop(receiving);
         self.handle.share(&self.pair);

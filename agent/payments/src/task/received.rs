@@ -26,11 +26,11 @@ use state::wire::settlement::adjudicator_event::Kind;
 const EVENTS_MAX: usize = 1000;
 
 impl ChannelTask {
-    /// Adds the new payments to `writes`. They take effect with that write, unless they must wait for the opening or
-    /// for a guard. Only an admitted step decides requests.
+    /// Adds the new payments to `writes`. The payments take effect with that write, unless they must wait for the
+    /// opening or for a guard. Requests are decided only in a step that has passed admission.
     pub(super) fn note_received(&mut self, effects: &mut Effects, writes: &mut Writes) -> Option<WriteGuard> {
         if effects.is_old_copy {
-            // They may belong to states that conflict with the newest ones.
+            // The buffered payments may belong to states that conflict with the newest states.
             self.early.clear();
             writes.insert(early_key(&self.id), None);
             return None;
@@ -54,7 +54,8 @@ impl ChannelTask {
                     .begin(&self.id, &effects.received, writes),
             );
         }
-        // In an open payment channel the next state waits for the guard, which bounds the list.
+        // In an open payment channel, the next state waits for the guard's confirmation, so the buffer cannot grow
+        // without bound.
         let room = if is_open {
             usize::MAX
         } else {

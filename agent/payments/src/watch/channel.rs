@@ -43,7 +43,7 @@ impl Registerer for Submitter {
         let message = SettlementMessage {
             kind: Some(Kind::Register(register)),
         };
-        // Joins a pending submission with the same key.
+        // If a submission with the same key is pending, this call joins that submission.
         let key = submission_key(&message);
         let submitted = self.submit_unrecorded(key.as_bytes(), settlement::NAME, &message);
         let submitted = ct.run_until_cancelled(submitted).await;

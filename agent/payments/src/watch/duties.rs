@@ -58,7 +58,7 @@ pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> D
         .dispute
         .as_ref()
         .and_then(|dispute| dispute.ledger.as_ref());
-    // Either of the two may be enforced.
+    // Either the guard's state or the registered state may be enforced.
     let locks = own.iter().chain(shown).flat_map(|ledger| &ledger.locks);
     let open: Vec<_> = locks.filter(|lock| now < lock.expiry).collect();
     let (mut due, reveal_at) = reveals(&open, &watched.preimages, state, now, delay);
@@ -78,7 +78,8 @@ pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> D
     }
 }
 
-/// The partner may submit a signed Open at any time until it expires, so the clock has to run until then.
+/// Returns the duties for a payment channel that is not open. The partner may submit a signed Open at any time before
+/// the opening deadline, so the clock must run until that deadline.
 fn not_open(params: &Params, state: &StateTx<'_>, now: u64, id: &[u8]) -> Duties {
     if now > params.open_until || is_closed(state, id) {
         return Duties::default();
@@ -150,14 +151,14 @@ pub fn answer_ahead(watched: &Watched, seen: &Register) -> Option<Register> {
     is_older.then(|| register(watched, seen.id.clone()))
 }
 
-/// Whether a payment channel is paid out or can no longer be opened. Once true it stays true, so an old state never gives a
-/// false positive.
+/// Returns whether a payment channel is paid out or can no longer be opened. The condition never becomes false again,
+/// so an outdated replica cannot cause a false positive.
 pub(crate) fn has_ended(state: &StateTx<'_>, id: &[u8], params: &Params) -> bool {
     let cannot_open = is_closed(state, id) || clock::beat(state) > params.open_until;
     cannot_open && payment_channel(state, id).is_none()
 }
 
-/// Whether the dispute has an older state than these.
+/// Returns whether a state registered in the dispute is older than the corresponding state in `ledger` or `subs`.
 pub(crate) fn is_older(
     dispute: &Dispute,
     ledger: Option<&LedgerState>,
@@ -194,7 +195,7 @@ fn reveals(
         let Some(expiry) = expiry.filter(|_| revealed_at(state, &hash).is_none()) else {
             continue;
         };
-        // The last beat at which it can be submitted in time.
+        // The last beat at which the reveal can be submitted in time.
         let last = expiry.saturating_sub(1 + delay);
         if now >= last {
             due.insert(preimage.clone());

@@ -58,7 +58,7 @@ pub enum AdjudicatorEventKind {
 }
 
 impl AdjudicatorEvent {
-    /// Decodes an event of the ordering channel. None if it is not about a dispute.
+    /// Decodes an event of the ordering channel. Returns `None` if the event is not about a dispute.
     pub fn read(number: u64, event: &Event) -> Option<Self> {
         Self::from_wire(number, read(event)?)
     }

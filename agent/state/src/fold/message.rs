@@ -14,16 +14,16 @@ use sdk::envelope::{EnvelopeSigner, SignedEnvelope};
 use crate::account::ChannelTag;
 use crate::modules::RulesVersion;
 
-/// The data of a message that names its channel. Fabric peers parse it as a transaction, which has no field with this
-/// number, so their event streams keep working.
+/// The data of a message that specifies its channel. Fabric peers parse the data as a transaction. A transaction has no
+/// field with this number, so the peers' event streams keep working.
 #[derive(Clone, PartialEq, prost::Message)]
 struct WrappedMessage {
     #[prost(bytes = "bytes", tag = "1000")]
     message: Bytes,
 }
 
-/// Signs a message for a module. Since rules version 2 the message names its channel, so it cannot be replayed on
-/// another channel.
+/// Signs a message for a module. Since rules version 2, the message includes the channel tag, so it cannot be replayed
+/// on another channel.
 pub fn sign(
     signer: &EnvelopeSigner,
     channel: &ChannelTag,
@@ -60,7 +60,7 @@ fn addressed(channel: &ChannelTag, rules: RulesVersion, module: &str, data: Byte
 #[derive(Clone, Debug)]
 pub struct Message {
     pub module: String,
-    /// The channel that the message names.
+    /// The channel that the message is addressed to.
     pub(crate) channel: Option<ChannelTag>,
     pub data: Bytes,
     /// The sender's timestamp, in seconds since 1970. Rules must not depend on it.
@@ -107,8 +107,8 @@ impl Message {
         })
     }
 
-    /// Returns the sender's unverified MSP ID. It is enough to reject a message. To accept one, use
-    /// [`organisation`](Self::organisation).
+    /// Returns the sender's unverified MSP ID, which is sufficient for rejecting a message. Before accepting a message,
+    /// use [`organisation`](Self::organisation).
     pub fn claimed_organisation(&self) -> Option<String> {
         let creator = SerializedIdentity::decode(self.header.creator.clone()).ok()?;
         Some(creator.mspid)
@@ -131,8 +131,8 @@ impl Message {
         sender.is_ok_and(|sender| sender.satisfies(&config.msps().principal(principal)))
     }
 
-    /// Treats the message as sent by no organisation, because it may be meant for another channel. Account signatures
-    /// in it remain valid.
+    /// Treats the message as having no sending organisation, because the message may be meant for another channel. The
+    /// account signatures in the message remain valid.
     pub(super) fn forget_organisation(&self) {
         let _ = self.organisation.set(None); // already set if the block is being applied again
     }

@@ -127,8 +127,8 @@ impl Fold {
         }
     }
 
-    /// Verifies the signatures of upcoming blocks in one batch, which is faster. Covers only signatures whose keys
-    /// follow from the current state. [`fold`](Self::fold) verifies the rest.
+    /// Verifies the signatures of upcoming blocks in one batch, which is faster. Covers only signatures whose keys can
+    /// be determined from the current state. [`fold`](Self::fold) verifies the rest.
     pub fn check<'a>(&self, source: &dyn Source, blocks: impl IntoIterator<Item = &'a mut BlockIn>) {
         // A disk error is ignored here, because the fold will encounter and report it too.
         let (none, fault) = (Writes::new(), RefCell::default());

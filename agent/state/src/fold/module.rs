@@ -27,8 +27,8 @@ pub trait Module: Send + Sync {
         1
     }
 
-    /// Whether the module supports this app. Setups name it `module/app`. A missing app stops the agent just like a
-    /// missing module.
+    /// Returns whether the module supports this app. Setups list an app as `module/app`. A missing app stops the agent
+    /// just like a missing module.
     fn has_app(&self, _name: &str, _version: u32) -> bool {
         false
     }
@@ -36,7 +36,7 @@ pub trait Module: Send + Sync {
     /// Applies a message. Its writes are kept only if the result is [`Code::Ok`].
     fn apply(&self, state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) -> Code;
 
-    /// Called when a beat set with [`StateTx::set_due`] is reached. `block` has that beat.
+    /// Called when a beat set with [`StateTx::set_due`] is reached. `block.beat` is that beat.
     fn due(&self, _state: &mut StateTx<'_>, _key: &[u8], _block: &BlockCtx<'_>) {}
 
     /// Called after all messages of a block have been applied.
@@ -110,7 +110,8 @@ impl fmt::Display for Code {
 /// The context in which a block is applied.
 pub struct BlockCtx<'a> {
     pub number: u64,
-    /// The current beat: for messages the beat at the start of the block, for due entries their own beat.
+    /// The current beat. For a message, this is the beat at the start of the block. For a due entry, it is the beat at
+    /// which the entry was due.
     pub beat: u64,
     pub channel: ChannelTag,
     /// The active setup. It has default values before the first setup.

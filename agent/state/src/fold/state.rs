@@ -273,7 +273,8 @@ pub fn scan(
 ) -> Result<Vec<Record>, SourceError> {
     let range = (Bound::Included(from), Bound::Excluded(to));
     let written = layers.iter().flat_map(|layer| layer.range::<[u8], _>(range));
-    // Each removed key can hide one record, so no more records than this are needed, however much a block has written.
+    // Each removed key can hide at most one record, so reading `max + removed` records is enough, regardless of how
+    // much the block has written.
     let removed = written.filter(|(_, value)| value.is_none()).count();
     let enough = max.saturating_add(removed);
     let found = source.scan(from, to, enough)?;

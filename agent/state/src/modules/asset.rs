@@ -46,7 +46,8 @@ const TEXT_BYTES_MAX: usize = 64;
 const ADDRESS_DIGITS: usize = 40;
 /// Maximum number of redemptions that are summed.
 const SUMMED_MAX: u64 = 1000;
-/// Each record requires a mistake by the organisation itself, so an honest one stays far below this limit.
+/// Quota for records of rejected issues. Each record results from a mistake by the organisation itself, so an honest
+/// organisation stays far below this limit.
 const REJECTED_ISSUES: Quota = Quota {
     kind: "rejected",
     max: 100_000,
@@ -122,8 +123,8 @@ fn issue(
     book(state, account, &issue.asset, Change::In(issue.amount), &entry)
 }
 
-/// Makes the rejection of an `Issue` final. Only the issuer can use up a number. If a later setup could make the sender
-/// the issuer, the envelope is recorded instead.
+/// Makes the rejection of an `Issue` final. Only the issuer can consume an issue number. If a later setup could make
+/// the sender the issuer, the envelope is recorded instead.
 pub(super) fn void_issue(state: &mut StateTx<'_>, issue: &Issue, message: &Message, block: &BlockCtx<'_>) {
     let mut total = total(state, &issue.asset);
     if issue.number < total.next_issue || was_rejected(state, message) {

@@ -73,7 +73,7 @@ fn tick(state: &mut StateTx<'_>, tick: &Tick, message: &Message, block: &BlockCt
     let named = block.setup.tickers.iter();
     let named = named.map(|name| OrgPrincipal::of(name, block.rules));
     let own: Vec<_> = named.filter(|ticker| ticker.organisation == claimed).collect();
-    // Orderer organisations may stand in for the tickers that the setup names, in which case they need no role.
+    // Orderer organisations may substitute for the tickers that the setup lists. A substitute does not need a role.
     if !own.is_empty() && !own.iter().any(|ticker| ticker.is_sender(message, block)) {
         return Code::Denied;
     }

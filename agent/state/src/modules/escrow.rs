@@ -1,7 +1,7 @@
 //! Constraints on a setup's escrow contracts, which hold the funds of assets on other chains.
 //!
-//! Rules version 1 enforces none of them. Agents also check them before submitting a setup, since that version cannot
-//! be changed retroactively.
+//! Rules version 1 enforces none of these constraints and cannot be changed retroactively, so agents also check the
+//! constraints before submitting a setup.
 //!
 //! Source: `docs/spec/services.md` §1.3, §3.6.
 
@@ -15,8 +15,8 @@ use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Setup, Voter};
 
 /// Maximum number of voters with a release key that one Ethereum transaction can register in a contract. A transaction
-/// may use 2^24 gas, and this many new voters take 10.4 million. Agents add a quarter. The contract's tests check this
-/// bound.
+/// may use 2^24 gas, and registering this many new voters uses 10.4 million gas. Agents add a 25% margin. The
+/// contract's tests check this bound.
 pub const RELEASE_KEYS_MAX: usize = 200;
 
 /// Why a setup is invalid.

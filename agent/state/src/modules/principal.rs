@@ -1,7 +1,8 @@
 //! The identities that may act for an organisation.
 //!
-//! A setup names an organisation by its MSP ID, optionally with a role as in policies, such as `BankMSP.admin`. With a
-//! role, only identities that have it may act. Rules version 1 does not support roles.
+//! A setup identifies an organisation by its MSP ID, optionally followed by a role in policy syntax, such as
+//! `BankMSP.admin`. If a role is specified, only identities with that role may act. Rules version 1 does not support
+//! roles.
 
 use configtx::Bundle;
 use prost::Message as _;

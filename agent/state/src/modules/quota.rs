@@ -1,7 +1,8 @@
 //! Limits permanent records that cost nothing to create, starting with rules version 3.
 //!
-//! Accounts are free too, so a record counts against the organisation that sends the envelope, under
-//! `quota/{kind}/{organisation}` in the record's module. No organisation can use up another's quota.
+//! Accounts also cost nothing to create, so a record counts against the organisation that sends the envelope. The count
+//! is stored under `quota/{kind}/{organisation}` in the record's module. No organisation can use up another
+//! organisation's quota.
 //!
 //! Source: `docs/spec/services.md` §1.5.
 

@@ -12,8 +12,8 @@ use crate::fold::{BlockCtx, Message, StateTx};
 use crate::wire::asset::asset_message::Kind;
 use crate::wire::asset::{AssetMessage, Order};
 
-/// How far above the next number a rejected order's number may be and still be used up. Without a bound, one order with
-/// the highest number would lock its account permanently.
+/// Maximum distance between the next order number and the number of a rejected order that is still consumed. Without
+/// this bound, one order with the highest number would lock its account permanently.
 const SKIPPED_MAX: u64 = 1 << 32;
 
 /// The first field of every built-in order body.
@@ -56,8 +56,8 @@ fn void_order(state: &mut StateTx<'_>, purpose: Purpose, order: &Order, block: &
     }
 }
 
-/// Returns the next number once `rejected` is used up. A number above `next` would become valid later, so it uses up
-/// the lower ones too.
+/// Returns the next valid number after `rejected` is consumed. A number above `next` would become valid later, so
+/// rejecting it also consumes all lower numbers.
 pub(super) fn next_after(rejected: u64, next: u64) -> Option<u64> {
     let skipped = rejected.checked_sub(next)?;
     rejected.checked_add(1).filter(|_| skipped < SKIPPED_MAX)

@@ -112,7 +112,7 @@ impl Module for Setups {
         if !is_allowed(&signed, &block.channel, block.config) {
             return Code::Denied;
         }
-        // Checked last, since it may read many records. Only administrators can trigger it.
+        // This check comes last, because it may read many records. Only administrators can trigger the check.
         if custody::left_behind(state, block.setup, &setup).is_some() {
             return Code::Early;
         }
@@ -130,7 +130,8 @@ pub fn in_force(state: &mut StateTx<'_>, block: u64) -> Setup {
         && next.from_block <= block
     {
         if is_held(state, &next) {
-            // The voters may have changed since the setup was submitted, so it may only now require the delay.
+            // The voters may have changed since the setup was submitted, so a setup that needed no delay at submission
+            // may need one now.
             if held_until(state).is_none() {
                 begin_hold(state, &next);
             }
@@ -332,8 +333,9 @@ pub(crate) fn is_allowed(signed: &SignedSetup, channel: &ChannelTag, config: &Bu
     satisfies_with_x509(POLICY, signatures, config)
 }
 
-/// Idemix signatures do not count: policies accept a proof that was copied to another pseudonym, and the orderers' intake rule
-/// against that does not see signatures inside a message.
+/// Returns whether the X.509 signatures satisfy the policy. Idemix signatures do not count, because policies accept a
+/// proof that was copied to another pseudonym, and the orderers' intake check for copied proofs does not cover
+/// signatures inside a message.
 fn satisfies_with_x509<'a>(
     policy: &str,
     signatures: impl Iterator<Item = SignedData<'a>>,
@@ -439,8 +441,8 @@ fn names(setup: &Setup) -> impl Iterator<Item = &str> {
         .map(String::as_str)
 }
 
-/// Whether `setup` may follow `last`. The beat interval and asset units cannot change, since open windows and balances
-/// depend on them. An issuer's limit and role can.
+/// Returns whether `setup` may follow `last`. The beat interval and asset units cannot change, because open windows and
+/// balances depend on them. An issuer's limit and role can change.
 fn follows(setup: &Setup, last: &Setup, rules: RulesVersion) -> bool {
     let is_kept = |old: &Asset| {
         let new = setup.assets.iter().find(|new| new.name == old.name);

@@ -1,8 +1,8 @@
 //! The rules version, which covers the fold itself and every built-in module.
 //!
-//! A setup lists the version among its modules. An agent that lacks it stops before the setup's first block, so agents
-//! never diverge. Version-dependent rules check [`BlockCtx::rules`](crate::BlockCtx), and older behaviour remains for
-//! older blocks. A field added in one version is rejected by earlier versions.
+//! A setup lists the version among its modules. An agent that does not support the version stops before the setup's
+//! first block, so agents never diverge. Version-dependent rules check [`BlockCtx::rules`](crate::BlockCtx), and older
+//! behaviour remains for older blocks. A field added in one version is rejected by earlier versions.
 
 use bytes::Bytes;
 use prost::Message;
@@ -17,7 +17,7 @@ pub const ALL_MODULES: &str = "all modules";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum RulesVersion {
-    /// The version of a setup that specifies none.
+    /// The default for a setup that does not specify a version.
     #[default]
     V1 = 1,
     /// Messages must have no unknown fields and are bound to one channel. The setup specifies the apps of payment

@@ -1,7 +1,7 @@
 //! Delays changes to the voters while they control an escrow contract, starting with rules version 3.
 //!
-//! New voters could credit fake deposits and redeem them, so the delay applies to their votes as well as their release
-//! keys. Members that distrust them can redeem in the meantime, with the old voters' signatures.
+//! New voters could credit fake deposits and redeem the funds, so the delay applies to their votes as well as their
+//! release keys. Members that distrust the new voters can redeem in the meantime, with the old voters' signatures.
 //!
 //! | change | status during the delay |
 //! |---|---|
@@ -20,7 +20,7 @@ use crate::wire::setup::{Asset, Module, Setup};
 
 /// Name of the entry among a setup's modules whose version is the delay in seconds.
 pub const ENTRY: &str = "voter delay";
-/// The delay of a setup that specifies none.
+/// The default for a setup that does not specify a delay.
 pub const DEFAULT: Duration = Duration::from_hours(7 * 24);
 
 /// Builds the `modules` entry that sets the delay.

@@ -8,8 +8,8 @@ use crate::fold::{Code, Fold};
 use crate::store::StoreError;
 
 impl Replica {
-    /// Returns the code that a message would get alone in the next block, or `None` if it cannot currently be signed or
-    /// applied.
+    /// Returns the result code that a message would get if it were the only message in the next block, or `None` if the
+    /// message cannot currently be signed or applied.
     pub fn dry_run(
         &self,
         fold: &Fold,

@@ -91,8 +91,8 @@ impl Replica {
         Ok(())
     }
 
-    /// A booking at the end of a block takes the timestamp of the last dated event before it, so each dated event is
-    /// deleted only once the next one is found.
+    /// Prunes events. A booking at the end of a block takes the timestamp of the last dated event before the booking,
+    /// so each dated event is deleted only once the next dated event is found.
     async fn prune_events(
         &self,
         cursor: &[u8],
@@ -156,7 +156,8 @@ pub(super) fn number_record(key: &[u8], number: u64) -> (Vec<u8>, Option<Vec<u8>
     (key.to_vec(), Some(prost::Message::encode_to_vec(&number)))
 }
 
-/// Includes redemptions, whose events record what an issuer owes. The state does not.
+/// Returns whether an event is a booking. Redemptions count as bookings, because their events record what an issuer
+/// owes and the state does not contain this information.
 fn is_booking(event: &Event) -> bool {
     event.module == asset::NAME && ["Booked", "Redeemed"].contains(&event.kind.as_str())
 }

@@ -168,7 +168,7 @@ impl Replica {
         })
     }
 
-    /// Other code gets the gate from the submitter, which sends its probes.
+    /// Returns the gate. Other code gets the gate from the submitter, which sends the gate's probes.
     pub(crate) fn gate(&self) -> &Gate {
         &self.gate
     }
@@ -258,8 +258,8 @@ impl Replica {
         self.store.read(&[&[OUTCOMES], &tx_id.as_bytes()[..]].concat())
     }
 
-    /// Returns the event that started a swap channel's dispute. Also `None` if this replica did not apply that block
-    /// itself.
+    /// Returns the event that started a swap channel's dispute. Returns `None` if there is no dispute, or if this
+    /// replica did not itself apply the block that started it.
     pub fn swap_closing(&self, id: &[u8]) -> Result<Option<Event>, StoreError> {
         self.store.read(&swap_closing_key(id))
     }

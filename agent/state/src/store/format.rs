@@ -38,7 +38,7 @@ fn of(store: &Store) -> Result<u64, StoreError> {
         .and_then(|number| number.try_into().ok());
     number
         .map(u64::from_be_bytes)
-        .ok_or_else(|| store.unreadable(KEY, &"it is not a number"))
+        .ok_or_else(|| store.unreadable(KEY, &"the format version is not a number"))
 }
 
 /// Raises a file to the latest format, which locks out older programs.

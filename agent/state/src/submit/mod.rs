@@ -140,8 +140,8 @@ impl Submitter {
         self.wait(self.join_or_start(key, module, message, true)).await
     }
 
-    /// Like [`submit`](Self::submit), for a message that its sender derives from other records and the state, and so
-    /// recreates after a restart. It is not stored, so it can be sent while the disk is full.
+    /// Like [`submit`](Self::submit), for a message that the sender derives from other records and the state, and can
+    /// therefore recreate after a restart. The message is not stored, so it can be sent while the disk is full.
     pub async fn submit_unrecorded(
         &self,
         key: &[u8],
@@ -281,8 +281,8 @@ impl Submitter {
         }
     }
 
-    /// Starts the task for a message, which first stores it if required. `was_sent` is set if a previous run may have
-    /// sent it.
+    /// Starts the task for a message. The task first stores the message if required. `was_sent` is set if a previous
+    /// run may have sent the message.
     fn drive(
         &self,
         key: Vec<u8>,
@@ -322,7 +322,9 @@ impl Submitter {
             if is_recorded {
                 let write = Writes::from([(submitter.record(&key), None)]);
                 if let Err(error) = submitter.0.store.write(write).await {
-                    tracing::warn!("{error}; a completed message will be sent again");
+                    tracing::warn!(
+                        "{error}; a completed message could not be deleted and will be sent again"
+                    );
                 }
             }
             submitter.0.open.lock().remove(&key);

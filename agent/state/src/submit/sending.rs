@@ -21,8 +21,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const RESEND_PAUSE_WHILE_BEHIND: Duration = Duration::from_mins(1);
 /// Polling interval while the HSM is failing.
 const HSM_PAUSE: Duration = Duration::from_millis(250);
-/// Maximum number of differently signed copies that are tracked. Beyond that, the last copy is resent for as long as it
-/// is valid.
+/// Maximum number of differently signed copies that are tracked. Once the limit is reached, the last copy is resent for
+/// as long as it is valid.
 pub(super) const EARLIER_MAX: usize = 64;
 
 impl Submitter {
@@ -87,8 +87,8 @@ impl Submitter {
         }
     }
 
-    /// Switches away from the orderer that failed to order a message sent at `sent_at`, once for all messages sent to
-    /// it.
+    /// Switches away from the orderer that failed to order a message sent at `sent_at`. Only one switch is made for all
+    /// messages that were sent to that orderer.
     fn change_orderer(&self, sent_at: Instant) {
         let mut changed_at = self.0.orderer_changed_at.lock();
         if *changed_at <= sent_at {
@@ -133,7 +133,8 @@ impl Submitter {
         Message::read(envelope.clone()).is_none_or(|message| message.signature_header().creator == *own)
     }
 
-    /// Whether the envelope was signed under rules that were replaced while it was in flight, and so names no channel.
+    /// Returns whether the envelope was signed under rules that were replaced while it was in flight, and therefore has
+    /// no channel tag.
     fn is_outdated(&self, envelope: &Bytes) -> bool {
         // Read from the state, which is written together with the result code. The position is updated later.
         let rules = self

@@ -239,7 +239,7 @@ async fn orderer(chain: &Chain) -> (Arc<FakeOrderer>, SocketAddr) {
     FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await
 }
 
-/// The record holds the only states that can refute an old one.
+/// The record holds the only states that can refute an old state.
 #[tokio::test]
 async fn record_is_kept_when_state_is_unreadable() {
     let (chain, pair) = opened();

@@ -9,7 +9,7 @@ use crate::watch::local::FamilyId;
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     looks: BTreeSet<(u64, FamilyId)>,
-    /// Payment channels by the last beat that they need.
+    /// Payment channels, ordered by the beat until which they need the clock to run.
     clocks: BTreeSet<(u64, FamilyId)>,
     /// Each payment channel's entries in both sets.
     entries: BTreeMap<FamilyId, DueBeats>,
@@ -43,7 +43,7 @@ impl Agenda {
         self.set(family, entry);
     }
 
-    /// Returns the last beat that any payment channel needs.
+    /// Returns the latest beat until which any payment channel needs the clock to run.
     pub(super) fn clock_until(&self) -> Option<u64> {
         self.clocks.last().map(|(beat, _)| *beat)
     }

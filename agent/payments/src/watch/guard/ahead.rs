@@ -52,7 +52,7 @@ pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answ
         let caught_up = async {
             let _ = position
                 .wait_for(|position| position.height > next && !is_late(position))
-                .await; // or the agent is stopping
+                .await; // fails only if the agent is stopping
         };
         tokio::select! {
             () = reader.read_from(next) => sleep(PAUSE).await,
@@ -119,7 +119,7 @@ impl Reader {
         for family in self.watcher.families_of(&register.id) {
             let kept = self.watcher.watched(&family);
             if let Some(answer) = kept.and_then(|kept| answer_ahead(&kept, register)) {
-                let _ = self.answers.send(Kind::Register(answer)).await; // or the guard is stopping
+                let _ = self.answers.send(Kind::Register(answer)).await; // fails only if the guard is stopping
             }
         }
     }
@@ -322,7 +322,7 @@ mod tests {
         agent.task_group.end().await;
     }
 
-    /// After the window the old state would win.
+    /// After the dispute window ends, the old state would be paid out.
     #[tokio::test(flavor = "multi_thread")]
     async fn old_state_is_refuted_while_disk_is_full() {
         let (mut chain, pair) = opened();

@@ -191,7 +191,8 @@ impl Guard {
                     Err(error) => tracing::warn!("guard: cannot submit {key}: {error}"),
                 }
             }
-            // The key is unknown after a panic. Clearing is safe, because a resubmission joins the pending one.
+            // The key of a task that panicked is unknown. Clearing all keys is safe, because a resubmission joins the
+            // pending submission.
             Err(_) => self.in_flight.clear(),
         }
     }
@@ -205,7 +206,8 @@ fn compute_duties(kept: Vec<(FamilyId, Watched)>, state: &StateTx<'_>) -> Vec<(F
     kept.into_iter().map(compute_duties).collect()
 }
 
-/// The message that keeps the clock running until `until`, in several steps if that is far ahead.
+/// Returns the message that keeps the clock running until beat `until`. A distant beat is reached with several
+/// successive messages.
 fn wake(state: &StateTx<'_>, organisation: &str, until: u64) -> Option<Wake> {
     let now = clock::beat(state);
     let setup = setup::current(state);

@@ -219,7 +219,8 @@ async fn listen(
             .refusal
             .as_ref()
             .filter(|refusal| refusal.problem() == Problem::Failed);
-        // A guard that refuses to confirm still responds to reads, so only a confirmation clears that error.
+        // A guard that refuses to confirm states still responds to reads, so a successful read must not clear the
+        // refusal error.
         if refusal.is_some() || has_reconnected || answer == Answer::default() {
             *last_error.lock() = refusal.map(|refusal| refusal.text.clone());
         }

@@ -45,7 +45,8 @@ pub use server::{refuse, serve, serve_account};
 /// Maximum size of a request or response.
 const FRAME_BYTES_MAX: usize = 4 << 20;
 const CURSORS: &[u8] = b"guard/";
-/// How long the event after a dispute window waits for the guard's record, which shows whether a refutation was late.
+/// How long to wait for the guard's record before reporting the event that follows a dispute window. The record shows
+/// whether a refutation was late.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The handles of a client.

@@ -122,8 +122,8 @@ where
     answered.buffered(MAX_BATCH_SIZE).forward(answers).await
 }
 
-/// Responds to each request with the reason why this agent does not guard for the client. Closes the connection after a
-/// while, because the reason may no longer apply by then.
+/// Responds to each request with the reason why this agent does not act as a guard for the client. Closes the
+/// connection after a timeout, because the reason may no longer apply by then.
 pub async fn refuse<S>(stream: S, reason: &str) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
@@ -196,7 +196,8 @@ async fn start(client: &Client, mut watched: Watched, parent: Bytes) -> Result<(
         sub,
         state,
     };
-    // An agent starts all its payment channels again after each restart, so existing ones are exempt from the limit.
+    // An agent starts watching all its payment channels again after each restart, so existing channels are exempt from
+    // the limit.
     let is_here = guard.kept(&channel_id(&first.params)).await.is_some();
     if !is_here && guard.count() >= max {
         let text = format!(

@@ -91,8 +91,8 @@ fn kept(state: &StateTx<'_>, module: &str, asset: &Asset, rules: RulesVersion) -
     asset::held(state, module, &asset.name)
 }
 
-/// Rejects funds for a module that is about to be removed. It held none when the removal was ordered, and must not
-/// receive any.
+/// Rejects funds for a module that is about to be removed. The module held no funds when the removal was ordered, and
+/// must not receive any afterwards.
 pub(super) fn check_stays(state: &StateTx<'_>, module: &str) -> Result<(), Code> {
     let next = setup::next(state);
     if next.is_some_and(|next| !setup::has_module(&next, module)) {

@@ -78,8 +78,8 @@ impl Settlement {
         self
     }
 
-    /// Returns the channel's active version of the named app. Under rules version 1, if the setup lists none, each
-    /// agent uses the one in its own program.
+    /// Returns the channel's active version of the named app. Under rules version 1, if the setup lists no version,
+    /// each agent uses the version in its own binary.
     fn app(&self, name: &str, block: &BlockCtx<'_>) -> Option<&dyn App> {
         let listed = setup::version_of(block.setup, &format!("{NAME}/{name}"));
         let is_in_force = |app: &dyn App| match listed {
@@ -199,8 +199,8 @@ pub fn payment_channel(state: &StateTx<'_>, id: &[u8]) -> Option<PaymentChannel>
 
 /// Returns the params of all payment channels of an account.
 pub fn channels_of(state: &StateTx<'_>, account: Account) -> Vec<Params> {
-    // Scan by first ID byte. IDs are hashes, so the slices are even, and the total can far exceed this account's
-    // channels.
+    // Scan in slices by the first ID byte, because the total number of channels can far exceed this account's channels.
+    // IDs are hashes, so the slices have similar sizes.
     let some = |first: u8| state.list_of::<PaymentChannel>(NAME, &key(&[b"chan/", &[first]]), usize::MAX);
     let all = (0..=u8::MAX).flat_map(some);
     let params = all.filter_map(|(_, channel)| channel.params);

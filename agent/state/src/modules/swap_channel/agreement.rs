@@ -24,7 +24,7 @@ pub const STATE: Purpose = purpose("state");
 pub const CLOSE: Purpose = purpose("close");
 /// The leader signs the ID for its watchers, so that they can copy a state after the window.
 pub const PERMIT: Purpose = purpose("permit");
-/// The leader signs the ID to waive that extra time.
+/// The leader signs the ID to waive its extra time after the window.
 pub const WAIVE: Purpose = purpose("waive");
 
 /// Maximum size of the encoded params, which a ledger stores permanently.
@@ -42,7 +42,7 @@ pub struct Agreement {
 }
 
 impl Agreement {
-    /// Parses params. Returns `None` unless they name two accounts and two ledgers with funds on each.
+    /// Parses params. Returns `None` unless the params specify two accounts and two ledgers, with funds on each ledger.
     pub fn read(body: &Bytes) -> Option<Self> {
         if body.len() > PARAMS_BYTES_MAX {
             return None;
@@ -121,7 +121,8 @@ impl Agreement {
         })
     }
 
-    /// Creates a signature that is valid on both ledgers. It uses the first ledger's tag, and each body names both.
+    /// Creates a signature that is valid on both ledgers. The signature uses the first ledger's tag, and each signed
+    /// body identifies both ledgers.
     pub fn sign(&self, key: &AccountKey, purpose: Purpose, body: &[u8]) -> Bytes {
         key.sign(purpose, &self.tags[0], body)
     }

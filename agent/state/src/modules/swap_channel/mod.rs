@@ -46,7 +46,7 @@ const LATE_WINDOWS: u64 = 4;
 /// Number of windows until the payout. The ledger on which the leader gains outlasts every deadline of the other
 /// ledger, so a leaked permit costs the leader nothing.
 const LAST_WINDOWS: u64 = 8;
-/// Cancellations are stored permanently. An honest member needs one per failed opening.
+/// Quota for cancellations, which are stored permanently. An honest member needs one cancellation per failed opening.
 const CANCELLATIONS: Quota = Quota {
     kind: "cancelled",
     max: 100_000,
@@ -123,7 +123,7 @@ impl SwapChannel {
     }
 }
 
-/// Parses params that name this ledger, and builds the initial record.
+/// Parses params that include this ledger, and builds the initial record.
 fn read(params: &Bytes, block: &BlockCtx<'_>) -> Result<(Agreement, SwapChannel), Code> {
     let agreement = Agreement::read(params).ok_or(Code::Bad)?;
     let mut places = (0..).zip(agreement.tags());

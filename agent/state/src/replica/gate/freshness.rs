@@ -1,6 +1,6 @@
 //! The gate's pure core. All times are durations since the agent's start.
 //!
-//! The *evidence* is the latest time at which the replica provably had, or now has, every block that existed then:
+//! The *evidence* is the latest point in time for which the replica provably has every block that existed at that time:
 //!
 //! | source | proves |
 //! |---|---|
@@ -16,13 +16,14 @@ use super::beats::Beats;
 use super::heights::Heights;
 use super::{Closed, delay};
 
-/// Maximum age of the evidence for the replica to count as current: several polls, and far less than D.
+/// Maximum age of the evidence for the replica to count as current. Spans several poll intervals, and is far shorter
+/// than the maximum message delay D.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
 /// Evidence age at which the reader switches orderers, early enough to keep the gate open.
 const SWITCH_AGE: Duration = Duration::from_secs(4);
 /// Evidence age at which a probe is sent in place of the heights.
 const PROBE_AGE: Duration = Duration::from_secs(5);
-/// How long probes are scheduled for a window after its last check.
+/// How long probes continue to be scheduled for a window after the window was last checked.
 const WINDOW_TTL: Duration = Duration::from_mins(1);
 
 /// The part of the replica's position that the gate needs.
@@ -245,8 +246,8 @@ impl Freshness {
         (age(Some(checked_at), now) <= WINDOW_TTL).then_some(window)
     }
 
-    /// Returns how long the orderers may be silent. A guard can still respond with four delays of the window left. A
-    /// window that is too short for that allows half its length, up to one delay.
+    /// Returns how long the orderers may be silent. A guard can still respond if four message delays remain in the
+    /// window. If the window is too short for that margin, the limit is half the window, capped at one delay.
     fn silence_max(&self, window: u64) -> Duration {
         let beats = u32::try_from(window).unwrap_or(u32::MAX);
         let (window, delay) = (self.interval.saturating_mul(beats), delay(self.interval));
@@ -254,7 +255,7 @@ impl Freshness {
         window.saturating_sub(delay.saturating_mul(4)).max(at_least)
     }
 
-    /// Returns the maximum probe age, which is at least one delay, since a probe may take that long.
+    /// Returns the maximum probe age. It is at least one message delay, because a probe may take that long to return.
     fn probe_age_max(&self, window: u64) -> Duration {
         self.silence_max(window).max(delay(self.interval))
     }

@@ -1,15 +1,16 @@
 //! Tracks the heights that orderers report and the height that these reports confirm.
 //!
-//! An orderer *vouches* for the time of a request once the replica has reached the height in its response. A quorum
-//! must vouch, so a height that is too low proves nothing on its own, and one that is too high only withholds a single
-//! vote.
+//! An orderer *vouches* for the time of a request once the replica has reached the height in the orderer's response. A
+//! quorum must vouch, so a reported height that is too low proves nothing on its own, and a reported height that is too
+//! high only withholds a single vote.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use configtx::bft;
 
-/// Maximum number of unreached heights kept per orderer, which is more than arrive while the replica counts as current.
+/// Maximum number of unreached heights kept per orderer. Fewer reports than this arrive while the replica counts as
+/// current.
 const PENDING_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]

@@ -39,7 +39,7 @@ use freshness::{Freshness, ReplicaView};
 /// Maximum delay from submitting a message until it is in a block, including retries with other orderers. This is D in
 /// the specification.
 pub const DELAY: Duration = Duration::from_mins(1);
-/// Lower bound on that delay, in beats.
+/// Lower bound on [`DELAY`], in beats.
 pub const DELAY_BEATS_MIN: u32 = 2;
 
 /// Interval between two height requests to one orderer.
@@ -142,7 +142,7 @@ impl Uptime {
     }
 }
 
-/// Returns D for a channel with beats of this length.
+/// Returns the maximum message delay D for a channel with the given beat interval.
 fn delay(interval: Duration) -> Duration {
     DELAY.max(interval.saturating_mul(DELAY_BEATS_MIN))
 }
@@ -216,8 +216,8 @@ impl Gate {
         self.0.changed.subscribe()
     }
 
-    /// Returns the channel height from the orderers' last responses, ignoring as many of the highest as may be
-    /// Byzantine. 0 until an orderer has responded.
+    /// Returns the channel height from the orderers' last responses, ignoring the f highest, where f orderers may be
+    /// Byzantine. Returns 0 until an orderer has responded.
     pub fn orderer_height(&self) -> u64 {
         self.update(|core, _| core.orderer_height())
     }
@@ -269,7 +269,8 @@ impl Gate {
         let summary = |core: &Freshness| (core.evidence(), core.is_confirmed(), core.has_interval());
         let (now, before) = (clock.now(), summary(core));
         let replica = view(&self.0.position.borrow());
-        // Read together with the position. Otherwise a channel whose setup was just applied would appear to have none.
+        // Read the setup together with the position. Otherwise a channel whose setup was just applied would appear to
+        // have no setup.
         if !core.has_interval() {
             let setup = super::read_state(&self.0.store, setup::current).unwrap_or_default();
             core.set_interval(Duration::from_millis(setup.interval_ms));
@@ -318,7 +319,8 @@ impl Gate {
 
     /// Sends a probe whenever the core requests one, with at most one in flight.
     pub(crate) async fn probe(self, submitter: Submitter) {
-        // The message has no effect, and every version of the agent rejects it as late. Only its block matters.
+        // The message has no effect, and every version of the agent rejects it as late. All that matters is that it
+        // appears in a block.
         let message = ClockMessage {
             kind: Some(clock_message::Kind::Wake(Wake::default())),
         };

@@ -49,7 +49,8 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// The event index is never included, since an import derives it.
+    /// Returns whether the scope includes a record. The event index is never included, because an import rebuilds the
+    /// index.
     fn includes(self, key: &[u8], value: &[u8]) -> bool {
         let is_history = match key {
             TIP | CONFIG | SUM | [SIGNED_SETUPS, ..] => false,
@@ -192,8 +193,8 @@ impl Import {
         Ok(read_tip(&self.store, &self.store.view()?)?.height)
     }
 
-    /// Installs the import as the replica's file. Returns the new path of the previous file, if there was one, since it
-    /// may contain bookings that the snapshot lacks.
+    /// Installs the import as the replica's file. Returns the new path of the previous file, if there was one. The
+    /// previous file is kept because it may contain bookings that the snapshot lacks.
     pub fn install(self) -> Result<Option<PathBuf>, SnapshotError> {
         let failed = |error| SnapshotError::io(&self.target, error);
         let mut replaced = None;

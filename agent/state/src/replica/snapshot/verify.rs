@@ -70,8 +70,9 @@ impl Import {
             .await
     }
 
-    /// Returns once a majority of the tickers has confirmed the state, which then includes some more blocks. Wakes the clock of
-    /// an idle channel, and waits without a timeout while the tickers are down.
+    /// Verifies the snapshot. Returns once a majority of the tickers has confirmed the state, which by then includes
+    /// some blocks after the snapshot. Wakes the clock of an idle channel, and waits without a timeout while the
+    /// tickers are down.
     pub async fn verify(
         &self,
         client: &Client,
@@ -120,11 +121,12 @@ impl Import {
         }
     }
 
-    /// A block advances the beat by at most one. The fold adds to the beat and relies on this bound.
+    /// Checks that the beat does not exceed the height. A block advances the beat by at most one, and the fold relies
+    /// on this bound when it adds to the beat.
     fn check_beat(&self) -> Result<(), SnapshotError> {
         let (view, none, fault) = (self.store.view()?, Writes::new(), RefCell::default());
         if clock::beat(&StateTx::new(&view, &none, &fault, "")) > self.height()? {
-            return Err(SnapshotError::Wrong("it has more beats than blocks"));
+            return Err(SnapshotError::Wrong("its beat number exceeds its block count"));
         }
         Ok(())
     }
@@ -138,8 +140,8 @@ impl Import {
             .and_then(|bytes| SealedBlock::from_bytes(bytes.into()).ok());
         let number = claimed.ok_or(WRONG_CONFIG)?.number();
         let config = client.blocks(number.0).await?.next().await?.ok_or(WRONG_CONFIG)?;
-        // The hash does not cover the exporter's earlier comparisons. It covers the event count, which must not
-        // overflow before it is verified.
+        // The hash does not cover the exporter's earlier digest comparisons, so they are discarded. The hash covers the
+        // event count, which must not overflow before it is verified.
         let tip = Tip {
             height: tip.height,
             hash: tip.hash,
@@ -155,7 +157,8 @@ impl Import {
         Ok(config)
     }
 
-    /// Checks the administrators' signatures on the current and the next setup. The fold checks those of later ones.
+    /// Checks the administrators' signatures on the current and the next setup. The fold checks the signatures on later
+    /// setups.
     fn check_setups(&self, channel: &ChannelTag, config: &Bundle) -> Result<(), SnapshotError> {
         let (view, none, fault) = (self.store.view()?, Writes::new(), RefCell::default());
         let state = StateTx::new(&view, &none, &fault, "");
@@ -166,8 +169,9 @@ impl Import {
                 .is_some_and(|signed| is_body(&signed, &setup) && setup::is_allowed(&signed, channel, config))
             {
                 return Err(SnapshotError::Unverifiable(
-                    "it lacks the signatures of the channel's current administrators on the setup that names the tickers; take \
-                     another member's snapshot, or a new one after the administrators have signed the next setup",
+                    "the snapshot lacks the signatures of the channel's current administrators on the setup \
+                     that names the tickers; use another member's snapshot, or export a new snapshot after \
+                     the administrators have signed the next setup",
                 ));
             }
         }
