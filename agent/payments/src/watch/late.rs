@@ -1,6 +1,7 @@
 //! Detects refutations that came too late: the dispute window ended with an older state than the published one.
 //!
-//! Only events prove that. A `LATE` result of the watcher's own message does not, since another guard may have been faster.
+//! Only events can prove that a refutation was late. A `LATE` result for the watcher's own message is not proof,
+//! because another guard may have registered the state first.
 
 use std::sync::Arc;
 

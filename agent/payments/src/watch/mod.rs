@@ -227,8 +227,10 @@ pub enum WatchError {
     /// The ordering channel cannot be followed.
     #[error("cannot follow the ordering channel: {0}")]
     Subscription(String),
-    /// The params name an ordering channel that this watcher does not follow.
-    #[error("the params name an ordering channel that this watcher does not follow; use a watcher that does")]
+    /// The params specify an ordering channel that this watcher does not follow.
+    #[error(
+        "the params specify an ordering channel that this watcher does not follow; use a watcher that follows that channel"
+    )]
     MultiLedger,
     /// The parent is not watched.
     #[error("the parent payment channel is not watched; start watching it first")]

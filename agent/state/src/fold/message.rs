@@ -131,8 +131,8 @@ impl Message {
         sender.is_ok_and(|sender| sender.satisfies(&config.msps().principal(principal)))
     }
 
-    /// Treats the message as having no sending organisation, because the message may be meant for another channel. The
-    /// account signatures in the message remain valid.
+    /// Treats the message as sent by no organisation, because it may be meant for another channel. Account signatures
+    /// in it remain valid.
     pub(super) fn forget_organisation(&self) {
         let _ = self.organisation.set(None); // already set if the block is being applied again
     }

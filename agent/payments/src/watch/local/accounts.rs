@@ -1,8 +1,8 @@
 //! Records that a guard keeps for one account of an organisation.
 //!
 //! Both parties to a payment channel may belong to one organisation. With a shared record, a state from one party would
-//! look like proof of a rollback to the other. Earlier versions stored one record per organisation, so each account
-//! starts with a copy of that record.
+//! look to the other party like proof of a rollback. Earlier versions stored one record per organisation, so each
+//! account starts with a copy of that record.
 
 use state::account::Account;
 use state::modules::settlement::states::channel_id;

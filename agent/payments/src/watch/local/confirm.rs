@@ -1,4 +1,4 @@
-//! A watcher confirms a state to its client only if it can defend it.
+//! A watcher confirms a state to its client only if the watcher can defend that state.
 
 use std::time::Duration;
 
@@ -65,7 +65,8 @@ impl Confirmer {
         matches!(timeout(END_TIMEOUT, ended).await, Ok(Some(())))
     }
 
-    /// Preimages decide locks after the dispute window too, so only the gate matters for them.
+    /// Checks only the gate. This is sufficient for preimages, because they can still decide locks after the dispute
+    /// window.
     pub(super) async fn pass_gate(&self, window: u64) -> Result<(), Undefended> {
         Ok(pass_gate(&self.gate, window).await?)
     }

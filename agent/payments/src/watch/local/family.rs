@@ -115,7 +115,7 @@ impl Family {
         }
         if let Some(state) = state {
             match after.publish_sub(&id, state) {
-                Ok(_) | Err(PublishError::Stale) => {} // the archive has a newer one
+                Ok(_) | Err(PublishError::Stale) => {} // the archive has a newer state
                 Err(_) => return Err(WatchError::NotComplete),
             }
         }
@@ -162,7 +162,7 @@ impl Family {
         self.take_ledger(state.filter(|state| state.id == self.id), signed)
     }
 
-    /// None if it is not a valid state of this payment channel.
+    /// Decodes a ledger state. Returns `None` if the state is not valid for this payment channel.
     fn read_ledger(&self, signed: &Signed) -> Option<LedgerState> {
         let state: LedgerState = canonical(&signed.body)?;
         let held = self.params.first.as_ref().and_then(Balances::sums);
@@ -286,7 +286,7 @@ impl Family {
         std::iter::once(ledger).chain(subs).collect()
     }
 
-    /// Version of the newest state of `id`. None if it is not part of this payment channel.
+    /// Returns the version of the newest state of `id`, or `None` if `id` is not part of this payment channel.
     fn version(&self, id: &PaymentChannelId) -> Option<u64> {
         if *id == self.id {
             return Some(self.ledger.version);

@@ -265,7 +265,7 @@ impl Watcher {
         self.begin(ct, &mut entered, &at, family, id).await
     }
 
-    /// Version 0 needs no defence.
+    /// Confirms that the initial state can be defended. Version 0 needs no defence.
     async fn confirm_first(&self, first: &SignedState) -> Result<(), WatchError> {
         let (Some(confirmer), Some(_)) = (&self.confirmer, &first.state) else {
             return Ok(());

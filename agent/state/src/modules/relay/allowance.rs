@@ -9,8 +9,8 @@ use sdk::Backoff;
 const UNSERVED_MAX: u32 = 64;
 /// Weight of a refused request. Eight consecutive refusals start throttling.
 const REFUSED: u32 = 8;
-/// Number of unserved requests that a served request offsets, in addition to itself. If it offset all of them, a
-/// supplier that serves one in eight could claim the other seven indefinitely.
+/// Number of unserved requests that a served request offsets, in addition to itself. If a served request offset all
+/// unserved requests, a supplier that serves one request in eight could claim the other seven indefinitely.
 const MADE_UP: u32 = 2;
 /// The count while throttled. Throttling ends after three served requests with no refusal between them.
 const PAUSED: u32 = UNSERVED_MAX + 2 * (1 + MADE_UP);

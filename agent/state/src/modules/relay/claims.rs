@@ -219,7 +219,8 @@ fn check_window(beat: u64, first: u64, last: u64) -> Result<(), Code> {
     Ok(())
 }
 
-/// Commitments, claims and challenges never change: a repetition is `Same`, and a different one is denied.
+/// Returns the code for a second commitment, claim or challenge. These never change, so an identical message gets
+/// `Same` and a different message gets `Denied`.
 pub(super) fn again(is_same: bool) -> Code {
     if is_same { Code::Same } else { Code::Denied }
 }

@@ -111,7 +111,7 @@ pub(super) fn commit(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<
     check_signature(signed, COMMIT, block)
 }
 
-/// Stores the secret of a claim, if it matches the commitment. Claims of other sessions must have no secret.
+/// Stores the secret of a claim if it matches the commitment. Claims in unsampled sessions must have no secret.
 pub(super) fn reveal(
     state: &mut StateTx<'_>,
     session: &[u8],
@@ -131,7 +131,7 @@ pub(super) fn reveal(
     Ok(())
 }
 
-/// Stores the path of a challenge. Challenges in other sessions must have no path.
+/// Stores the path of a challenge. Challenges in unsampled sessions must have no path.
 pub(super) fn add_path(
     state: &mut StateTx<'_>,
     session: &[u8],

@@ -167,8 +167,8 @@ pub fn session(state: &StateTx<'_>, id: &[u8]) -> Option<SessionHeader> {
     state.read_of(NAME, &session_key(id))
 }
 
-/// Returns up to `max` unsettled sessions in which the account is the application or a supplier. Sessions that it pays
-/// for come first, since other accounts can open any number of the rest.
+/// Returns up to `max` unsettled sessions in which the account is the application or a supplier. Sessions that the
+/// account pays for come first, because other accounts can open any number of sessions with this account as a supplier.
 pub fn sessions_of(state: &StateTx<'_>, account: Account, max: usize) -> Vec<SessionHeader> {
     let found = state.list_of::<u64>(NAME, &key(&[b"of/", &account.0]), max);
     let header = |(suffix, _): (Vec<u8>, u64)| {

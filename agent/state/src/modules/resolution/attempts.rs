@@ -76,7 +76,7 @@ fn count_opened(state: &mut StateTx<'_>, organisation: &str, count: u64) {
     }
 }
 
-/// Opens the next attempt, if `item` has its number.
+/// Opens the next attempt if `item` specifies that attempt's number.
 pub(super) fn open(
     state: &mut StateTx<'_>,
     id: &[u8],

@@ -50,8 +50,8 @@ pub(super) fn is_due(state: &StateTx<'_>, block: &BlockCtx<'_>) -> bool {
     delayed_until(state).is_some_and(|until| until <= block.beat)
 }
 
-/// Drops all delayed changes. A setup that names voters replaces all of them, and an earlier vote must not reinstate
-/// the replaced ones.
+/// Drops all delayed changes. A setup that lists voters replaces all existing voters, and an earlier vote must not
+/// reinstate a replaced voter.
 pub(super) fn cancel_all(state: &mut StateTx<'_>) {
     for (suffix, _) in state.list::<Resolution>(DELAYED, usize::MAX) {
         state.remove(&key(&[DELAYED, &suffix]));

@@ -107,7 +107,7 @@ impl fmt::Debug for ResolutionConfig {
 pub enum RegisterError {
     /// The name is empty, too long, or contains an invalid character.
     #[error(
-        "`{0}` cannot be a name; use up to 64 letters, digits and other visible ASCII characters without spaces"
+        "invalid name `{0}`; use 1 to 64 letters, digits or other visible ASCII characters, without spaces"
     )]
     Name(String),
     #[error("the name `{0}` is taken; choose another one")]

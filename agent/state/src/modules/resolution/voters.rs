@@ -1,8 +1,8 @@
 //! Voters and their power.
 //!
-//! A setup that names voters replaces all of them, while resolutions change individual ones. An organisation that is
-//! not in the config has no power and is excluded from the total. It starts a new term when it returns, so its old
-//! votes no longer count.
+//! A setup that lists voters replaces all existing voters, while resolutions change individual voters. An organisation
+//! that is not in the config has no power and is excluded from the total. The organisation starts a new term when it
+//! returns, so its old votes no longer count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::modules::{OrgPrincipal, RulesVersion};
 use crate::wire::resolution::{Seen, VoterRecord};
 use crate::wire::setup::{Setup, Voter};
 
-/// Far more than the number of current and former voters of any channel.
+/// Maximum number of voter records read. Far exceeds the number of current and former voters of any channel.
 pub(super) const VOTERS_MAX: usize = 10_000;
 
 const VOTER: &[u8] = b"voter/";

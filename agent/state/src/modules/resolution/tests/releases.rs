@@ -237,7 +237,7 @@ fn former_voters_sign_the_new_voter_list() {
     assert_eq!(chain.send(vec![old, unknown]), [Code::Late, Code::Unknown]);
 }
 
-/// The contract has their list, so without them it could never pay out again.
+/// The contract holds the departed voters' list, so without their signatures it could never pay out again.
 #[test]
 fn voters_that_left_the_channel_can_sign_their_successors() {
     let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1), ("south", 1)]);
