@@ -1,8 +1,8 @@
 //! The chain's inbox: messages of other consenters, bounded by bytes for each kind.
 //!
-//! Small urgent messages (heartbeats, votes, responses) are never queued behind entries, nor entries behind envelopes.
-//! Each kind stays in order, since raft treats out-of-order entries as lost. Senders retransmit dropped messages,
-//! except for unmarked envelopes, whose senders wait for capacity instead.
+//! Small urgent messages (heartbeats, votes, responses) are never queued behind entries, and entries are never queued
+//! behind envelopes. Each kind stays in order, because raft treats out-of-order entries as lost. Senders retransmit
+//! dropped messages, except for unmarked envelopes, whose senders wait for capacity instead.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -112,7 +112,8 @@ impl Inbox {
         }
     }
 
-    /// Moves all urgent messages and some of the others to `taken`; envelopes without a mark only if they are `wanted`.
+    /// Moves all urgent messages and a batch of the other messages to `taken`. Unmarked envelopes are included only if
+    /// `wanted` is true.
     pub(super) fn take(&self, taken: &mut Vec<InboxMessage>, wanted: bool) {
         let mut waiting = self.lock();
         let waiting = &mut *waiting;

@@ -6,12 +6,12 @@ use super::Action;
 use super::step::Step;
 use crate::bft::proposal::ExpectedBlock;
 
-/// Includes cancelled validations, which run to completion.
+/// Maximum number of running validations. Includes cancelled validations, which run to completion.
 const RUNNING_MAX: usize = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Verifier {
-    /// The proposal of the newest validation, unless that is cancelled or finished.
+    /// The proposal of the newest validation, unless that validation was cancelled or has finished.
     pending: Option<Proposal>,
     token: u64,
     running: usize,

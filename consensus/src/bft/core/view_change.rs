@@ -147,8 +147,8 @@ impl ViewChanger {
         config: &BftConfig,
         ctx: &mut Step<'_>,
     ) -> bool {
-        // Between views, a member always joins f+1 others. With timeouts alone it would never catch up with members
-        // that are ahead.
+        // Between views, a member always joins a view change that f+1 other members request. If it relied on timeouts
+        // alone, it would never catch up with members that are ahead.
         let may_join = config.speeds_up_view_change || !state.is_in_view();
         let joins = may_join && self.later_requests(config, ctx.now).count() > config.faulty_max();
         if joins || !state.is_in_view() {
@@ -226,7 +226,8 @@ impl ViewChanger {
         state.is_in_view() && from == state.leader && view == self.next()
     }
 
-    /// This gives a Byzantine leader no new power: it would also be replaced by sending nothing.
+    /// Accepts the leader's resignation. This gives a Byzantine leader no new power, because the leader could also
+    /// cause its own replacement by sending nothing.
     pub(super) fn accept_resignation(&mut self, members: &Membership, ctx: &mut Step<'_>) {
         self.resigned_at = Some(ctx.now);
         if !self.is_requesting {
@@ -248,8 +249,9 @@ impl ViewChanger {
 
     /// Makes the earlier view of a new block the running one.
     ///
-    /// The running view had started for the sequence of that block. It does not carry over: the block may change the members,
-    /// who may then decide the next sequence in the block's view. This member still votes in no view below the current one.
+    /// The previous running view was started for the sequence of the new block. That view does not carry over to the
+    /// next sequence, because the block may change the members, and the new members may decide the next sequence in the
+    /// block's view. This member still does not vote in any view below the current view.
     pub(super) fn fall_back(&mut self, view: u64, now: u64) {
         self.running = view;
         self.waiting_since.get_or_insert(now);

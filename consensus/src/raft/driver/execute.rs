@@ -126,7 +126,8 @@ impl Driver {
         self.queries.query_channel(question, self.notices.clone());
     }
 
-    /// Raft recovers lost messages after a report; forwarded envelopes are retransmitted by number.
+    /// Sends a message. If sending fails, raft recovers once the peer is reported as unreachable, and forwarded
+    /// envelopes are retransmitted by number.
     fn send(&mut self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) {
         let number = message.number();
         if self.io.transport.send(to, kind, message).is_ok() {

@@ -32,7 +32,7 @@ const NEW: Height = Height(1);
 pub(super) enum QueryResult {
     /// No consenter has more than the genesis block.
     IsNew,
-    /// Another orderer has a block 1; `is_known` if it equals that of this node's former ledger.
+    /// Another orderer has block 1. `is_known` is true if that block equals block 1 of this node's former ledger.
     HasBlocks { is_known: bool },
     /// Fetching blocks has ended.
     CaughtUp(Result<(), WriteError>),
@@ -92,12 +92,13 @@ impl PeerQueries {
         self.channel = Some(asks.boxed());
     }
 
-    /// Reports a new channel without a query, since the config names no other orderer.
+    /// Reports a new channel without a query, because the config lists no other orderer.
     pub(super) fn skip_channel_query(&mut self) {
         self.channel = Some(std::future::ready(QueryResult::IsNew).boxed());
     }
 
-    /// Why the channel query has no result yet; none if it is not running or in its first round.
+    /// Returns the reason why the channel query has no result yet, or `None` if the query is not running or is still in
+    /// its first round.
     pub(super) fn waits_for(&self) -> Option<String> {
         self.channel.as_ref()?;
         lock(&self.waits_for).clone()
@@ -225,7 +226,10 @@ impl ChannelQuery {
         if endpoints.is_empty() {
             return waiting;
         }
-        format!("{waiting}; heights by other addresses: [{}]", endpoints.join(" "))
+        format!(
+            "{waiting}; heights reported at client endpoints: [{}]",
+            endpoints.join(" ")
+        )
     }
 }
 
@@ -251,7 +255,7 @@ pub(super) fn newest_config(support: &dyn ConsenterSupport, block: &Block) -> Ev
     }
 }
 
-/// None if the newest block of the ledger cannot be read.
+/// Builds the event that reports a candidate's height. Returns `None` if the newest block of the ledger cannot be read.
 pub(super) fn candidate_height(
     support: &dyn ConsenterSupport,
     candidate: Candidate,
@@ -419,7 +423,7 @@ mod tests {
     fn wait_message_names_the_awaited_consenters() {
         let text = question(4, None).waits_for(&heights(&[1], &[Some(1), Some(0), None]));
         let expected = "Waiting for a majority of the consenters to report whether the channel still exists: o1:7050 has \
-                        height 1, o2:7050 has no such channel, o3:7050 is not responding; heights by other addresses: [1]";
+                        height 1, o2:7050 has no such channel, o3:7050 is not responding; heights reported at client endpoints: [1]";
         assert_eq!(text, expected);
     }
 }

@@ -30,7 +30,7 @@ struct Faults {
 }
 
 thread_local! {
-    /// [`World::loses`] is a plain function, so it cannot capture this.
+    /// [`World::loses`] is a plain function, so it cannot capture the faults.
     static FAULTS: Cell<Faults> = Cell::default();
 }
 
@@ -259,7 +259,7 @@ impl Run {
         })
     }
 
-    /// View data of `from` that fits the view and the last block of member `like`.
+    /// Fabricates view data from member `from` that matches the view and the last block of member `like`.
     fn invented_view_data(&mut self, from: u64, like: u64) -> SignedViewData {
         let own = self.world.own_view_data(like);
         let in_flight_proposal = match self.index(4) {
@@ -321,7 +321,7 @@ impl Run {
     }
 }
 
-/// Claims that would release the lock of this member, if enough members made them.
+/// Returns messages that would release this member's lock if enough members sent them.
 fn dissent(core: &BftCore) -> [Content; 2] {
     let (view, sequence) = (core.views.current() + 1, core.view().sequence);
     let prepare = Prepare {

@@ -30,7 +30,7 @@ fn removed_member_cannot_vote_in_new_view() {
     world.ticks(SECOND);
     assert_eq!(world.node(5).ended, Some(Ended::NotMember));
 
-    // 1, 2 and 3 commit block 2. Only 1 gets the Commits, and writes it.
+    // Members 1, 2 and 3 commit block 2. Only member 1 receives the Commits and writes the block.
     world.loses = |_, to, content| match content {
         Content::PrePrepare(_) => to == 4,
         Content::Commit(_) => to != 1,
@@ -69,7 +69,7 @@ fn removed_member_cannot_vote_in_new_view() {
     }
     world.run();
 
-    // 2 proposes another block 2, and votes for it.
+    // Member 2 proposes a different block 2 and votes for it.
     let entry = request("other").submission.envelope.into_entry();
     let proposal = build(&world.core(4).expected(), vec![entry]);
     let (view, seq) = (1, 2);

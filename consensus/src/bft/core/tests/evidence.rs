@@ -56,7 +56,7 @@ fn view_started_under_former_members_releases_no_lock() {
 }
 
 fn change_members_with_an_old_proposal(restarts: bool) {
-    // The members are 1 to 4, and 5 replaces 3. Only 4 is Byzantine.
+    // The initial members are 1 to 4, and member 5 replaces member 3. Only member 4 is Byzantine.
     let mut world = World::running(1..=5);
     for id in 1..=5 {
         world.crash(id);
@@ -68,7 +68,7 @@ fn change_members_with_an_old_proposal(restarts: bool) {
     world.next_config = Some(config([1, 2, 4, 5]));
     let replacement = proposal(&world, 1, 0, vec![config_request("5 replaces 3")]);
 
-    // 1 stays in view 0. The others start view 1, and leave it.
+    // Member 1 stays in view 0. The other members start view 1 and then leave it.
     world.cut_off(1);
     world.ticks(8 * SECOND);
     assert_eq!([2, 3].map(|id| world.core(id).view().view), [1, 1]);
@@ -101,7 +101,8 @@ fn change_members_with_an_old_proposal(restarts: bool) {
         world.start(2);
     }
 
-    // 1 and 5 fetch it, and decide block 2 with 4 in view 0. Only 1 writes it.
+    // Members 1 and 5 fetch the config block, and decide block 2 together with member 4 in view 0. Only member 1 writes
+    // block 2.
     world.cut.clear();
     world.ticks(11 * SECOND);
     assert_eq!(world.node(1).height(), 2);
@@ -136,7 +137,8 @@ fn change_members_with_an_old_proposal(restarts: bool) {
 
 #[test]
 fn member_that_lost_blocks_releases_no_lock() {
-    // Only 2 is Byzantine. 1 writes block 1, 3 is locked on it, and 4 has nothing.
+    // Only member 2 is Byzantine. Member 1 writes block 1, member 3 is locked on that block, and member 4 has not
+    // received it.
     let mut world = World::running(1..=4);
     world.crash(2);
     for id in [1, 3, 4] {
@@ -151,7 +153,7 @@ fn member_that_lost_blocks_releases_no_lock() {
     send(&mut world, 2, &[1], &Content::Commit(commit(&decided, 2, 0)));
     let decided = world.node(1).blocks[1].header.clone().unwrap();
 
-    // 1 starts view 1 after that block.
+    // Member 1 starts view 1 after block 1.
     world.cut_off(3);
     world.ticks(5 * SECOND);
     send(&mut world, 2, &[1, 4], &ask(1));
@@ -184,7 +186,7 @@ fn member_that_lost_blocks_releases_no_lock() {
 
 #[test]
 fn view_data_replaced_during_validation_does_not_stop_leader() {
-    // Only 2 is Byzantine, and 1 leads view 4.
+    // Only member 2 is Byzantine, and member 1 leads view 4.
     let mut world = World::running(1..=4);
     world.crash(2);
     let valid = proposal(&world, 1, 0, vec![request("a")]);

@@ -87,7 +87,7 @@ pub(super) fn accepted(proposal: &Proposal, for_view: u64) -> Record {
     }
 }
 
-/// The records of member `id` for a lock of `view`.
+/// Returns the log records of member `id` that is locked on `proposal` in `view`.
 pub(super) fn locked(proposal: &Proposal, id: u64, view: u64) -> Vec<Record> {
     vec![
         accepted(proposal, view),

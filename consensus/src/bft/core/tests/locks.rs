@@ -166,7 +166,7 @@ fn proposal_of_a_future_view_is_not_finished() {
 
 #[test]
 fn commit_without_prepare_counts_when_finishing() {
-    // Member 4 finishes the proposal as members of Fabric do, and member 3 is down.
+    // Member 4 finishes the proposal the way Fabric orderers do, and member 3 is down.
     let mut world = waiting_for(1);
     let proposal = first_proposal(&world, 0, &["a"]);
     world.crash(3);

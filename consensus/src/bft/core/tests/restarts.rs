@@ -384,7 +384,8 @@ fn own_signature_beyond_the_goal_restarts_silence() {
     let voted = world.node(4).votes(5);
     assert_eq!(voted.len(), 1);
 
-    // Member 4 receives states only from member 2, which is behind, and from member 1, which claims to be.
+    // Member 4 receives states only from member 2, which is behind, and from member 1, which falsely claims to be
+    // behind.
     lose_disk_of_4(&mut world, 2, true);
     world.cut_off(4);
     world.cut.retain(|pair| ![(2, 4), (4, 2)].contains(pair));

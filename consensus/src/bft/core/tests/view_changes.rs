@@ -156,7 +156,7 @@ fn view_data_from_other_channel_is_rejected() {
         world.submit(1, request(name));
         world.ticks(1);
     }
-    // All commit block 3. Only 1 gets the Commits, and writes it.
+    // All members commit block 3. Only member 1 receives the Commits and writes the block.
     world.loses = |_, to, content| to != 1 && matches!(content, Content::Commit(_));
     world.submit(1, request("p"));
     world.ticks(1);
@@ -179,7 +179,7 @@ fn view_data_from_other_channel_is_rejected() {
     world.run();
     world.loses = |_, _, _| false;
 
-    // 2 proposes another block 3, and votes for it.
+    // Member 2 proposes a different block 3 and votes for it.
     let entry = request("other").submission.envelope.into_entry();
     let proposal = build(&world.core(4).expected(), vec![entry]);
     let (view, seq) = (1, 3);
@@ -262,7 +262,7 @@ fn equivocating_leader_cannot_block_the_next_view() {
 #[test]
 fn quorum_recovers_from_lone_prepared_member() {
     let mut world = World::running(1..=4);
-    // Only 1 gets the Prepares of view 0.
+    // Only member 1 receives the Prepares of view 0.
     world.loses = |_, to, content| to != 1 && matches!(content, Content::Prepare(vote) if vote.view == 0);
     world.submit(1, request("p"));
     world.ticks(1);
@@ -349,7 +349,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
         let mut world = World::running(1..=4);
         let entry = request("invented").submission.envelope.into_entry();
         let invented = build(&world.core(2).expected(), vec![entry]);
-        // 1 is prepared, 3 has accepted the proposal, 4 has nothing.
+        // Member 1 is prepared, member 3 has accepted the proposal, and member 4 has not received it.
         world.loses = |_, to, content| match content {
             Content::PrePrepare(message) => message.view == 0 && to == 4,
             Content::Prepare(vote) => vote.view == 0 && to != 1,

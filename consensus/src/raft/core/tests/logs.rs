@@ -85,7 +85,7 @@ fn follower_missing_one_large_block_needs_no_snapshot() {
     assert!(taken_over < 5, "it took over the state at {taken_over}");
 }
 
-/// Otherwise the log would start at a block that no entries follow.
+/// If the snapshot were overwritten, the log would start at a block that no entries follow.
 #[test]
 fn late_block_write_does_not_overwrite_leader_snapshot() {
     let mut world = three_that_keep_little();
@@ -610,7 +610,7 @@ fn member_keeps_its_id_after_following() {
     );
 }
 
-/// Otherwise its entries would be attributed to the new id after a crash.
+/// If the old log were kept, its entries would be attributed to the new id after a crash.
 #[test]
 fn first_write_deletes_log_of_former_id() {
     let (mut world, behind) = far_behind();

@@ -258,8 +258,8 @@ fn stale_duplicate_and_early_marks_are_dropped() {
     assert_eq!(world.names(follower), [["first"], ["second"]]);
 }
 
-/// The sender was removed and added again, but does not know yet. Once it does, it forwards its unordered envelopes
-/// again.
+/// The sender was removed and added again, but has not learned its new id yet. Once it has, it forwards its unordered
+/// envelopes again.
 #[test]
 fn envelopes_with_stale_sender_id_are_ignored() {
     let mut world = World::running(&[1, 2, 3]);

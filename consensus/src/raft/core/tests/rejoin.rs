@@ -56,7 +56,7 @@ fn rejoined_member_resumes_its_log() {
     }
 }
 
-/// Other members may have committed entries based on its acknowledgement.
+/// Other members may have committed entries based on this member's acknowledgement.
 #[test]
 fn acknowledged_entries_survive_channel_removal() {
     let mut world = ordered();

@@ -73,7 +73,7 @@ fn member_first_started_after_leader_loss_helps_elect() {
     assert_orders_soon(&mut world, 3);
 }
 
-/// Raft has four voters and needs three of them, while the config has three members.
+/// Raft still has four voters, so its quorum is three, although the config has only three members.
 #[test]
 fn new_member_votes_while_removed_voter_remains() {
     let mut world = World::running(&[1, 2, 3]);
@@ -130,7 +130,8 @@ fn pre_vote_response_keeps_member_new() {
     assert_orders_soon(&mut world, 4);
 }
 
-/// Otherwise its log would appear to have lost blocks that the ledger had before the log existed.
+/// With a lower index, the member's log would appear to have lost blocks that were in the ledger before the log
+/// existed.
 #[test]
 fn new_member_uses_ledger_index_above_leader_commit() {
     let mut world = World::running(&[1, 2]);
@@ -357,14 +358,14 @@ fn wiped_member_ignores_genesis_member_count() {
         }
         world.tick(2 * ELECTION);
 
-        // 1 and 3 order a block while 2 is down.
+        // Members 1 and 3 order a block while member 2 is down.
         world.crash(2);
         world.elect();
         let ticket = world.submit(1, "acknowledged");
         world.tick(2 * ELECTION);
         assert!(matches!(world.ticket_outcome(1, ticket), Some(Ok(_))));
 
-        // 3 is down. 1 has a new disk, and joins with the genesis block. 2 comes back.
+        // Member 3 is down. Member 1 has a new disk and joins with the genesis block. Member 2 restarts.
         world.crash(3);
         world.crash(1);
         world.join(1, first);

@@ -4,8 +4,8 @@
 //! members, and the remaining k - 1 cannot form a majority with this member. Without this exception, a channel that
 //! grows from one member to two could not elect a leader while the second is down.
 //!
-//! The argument needs the candidate to count votes among those same 2k members, and the ledger of a wiped member may
-//! end with any old config. So each vote request starts a comparison with the candidate's ledger:
+//! This argument holds only if the candidate counts votes among the same 2k members, but the ledger of a wiped member
+//! may end with an arbitrarily old config. Each vote request therefore starts a comparison with the candidate's ledger:
 //!
 //! | the candidate's ledger | result |
 //! |---|---|
@@ -35,7 +35,7 @@ pub(super) struct VerifiedCandidates(BTreeMap<ConsenterId, Verified>);
 struct Verified {
     candidate: Candidate,
     sequence: ConfigSeq,
-    /// Whether the candidate's raft is known to use the members of that config.
+    /// Whether the candidate's raft node is known to have applied the membership of that config.
     has_applied_members: bool,
 }
 
@@ -51,7 +51,7 @@ impl VerifiedCandidates {
 }
 
 impl VotingState {
-    /// Whether a vote for the candidate is known to be safe. Starts a comparison if not.
+    /// Returns whether a vote for the candidate is known to be safe. If it is not, starts a ledger comparison.
     pub(super) fn verify_candidate(
         &mut self,
         view: View<'_>,

@@ -61,13 +61,14 @@ pub(super) struct VotingState {
     /// The last candidate that was refused a vote because this member may have voted already.
     refused_vote: Option<ConsenterId>,
     verified: VerifiedCandidates,
-    /// The log on disk belongs to a later id than the ledger gives this node: the ledger has lost blocks.
+    /// The log on disk belongs to a later id than the id that the ledger assigns to this node, which means that the
+    /// ledger has lost blocks.
     has_log_of_later_id: bool,
 }
 
 impl VotingState {
     pub(super) fn new(status: VotingStatus, identity: Identity, start: &Start) -> Self {
-        // Ids are never reused, so a higher one is newer.
+        // Ids are never reused, so a higher id is newer.
         let is_later = start
             .log
             .identity
