@@ -27,9 +27,9 @@ pub enum ReplicaFault {
 impl fmt::Display for ReplicaFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Difference => "its state differs from that of most other agents",
-            Self::Stuck => "it cannot read the next block of the ordering channel",
-            Self::Outdated => "it has not received a block from the ordering channel for too long",
+            Self::Difference => "the agent's state differs from that of most other agents",
+            Self::Stuck => "the agent cannot read the next block of the ordering channel",
+            Self::Outdated => "the agent has not received a block from the ordering channel for too long",
             Self::FastClock => "the ordering channel's clock runs faster than the local clock",
         })
     }

@@ -164,7 +164,7 @@ impl Swaps {
             return Ok(());
         };
         let [Some(first), Some(second)] = self.ledgers_of(&agreement) else {
-            return Err("its agent does not follow both ordering channels".to_owned());
+            return Err("the member's agent does not follow both ordering channels".to_owned());
         };
         // A swap channel that already exists on a ledger is not new, and this member may have signed states of it.
         let is_new = |ledger: &&SwapLedger| {

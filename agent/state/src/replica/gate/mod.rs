@@ -59,24 +59,24 @@ pub struct Current(());
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Closed {
-    #[error("its state differs from that of most other agents")]
+    #[error("the agent's state differs from that of most other agents")]
     Difference,
-    #[error("it cannot read the next block of the ordering channel")]
+    #[error("the agent cannot read the next block of the ordering channel")]
     Stuck,
-    #[error("the ordering channel's clock runs faster than its own")]
+    #[error("the ordering channel's clock runs faster than the agent's clock")]
     FastClock,
     /// The agent could neither refute an old state nor reveal a preimage.
-    #[error("it cannot send messages to the ordering channel: {0}")]
+    #[error("the agent cannot send messages to the ordering channel: {0}")]
     CannotSubmit(String),
-    #[error("it is {blocks} {} behind the orderers", if *.blocks == 1 { "block" } else { "blocks" })]
+    #[error("the agent is {blocks} {} behind the orderers", if *.blocks == 1 { "block" } else { "blocks" })]
     Behind { blocks: u64 },
     /// No probe has returned since the start or the last outage.
-    #[error("it is waiting for its own test message to appear in a block")]
+    #[error("the agent is waiting for its own test message to appear in a block")]
     Unconfirmed,
     /// The replica has the orderers' height, but the channel has no funds yet, so the agent sends no probe.
     #[error("the ordering channel has no setup")]
     NoSetup,
-    #[error("too few orderers have confirmed its height for too long")]
+    #[error("too much time has passed since enough orderers confirmed the agent's block height")]
     Outdated,
 }
 
