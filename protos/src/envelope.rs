@@ -126,7 +126,7 @@ pub fn header_type(entry: &Bytes) -> Option<i32> {
 /// The reason why bytes are not a valid entry of a data block.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
-    #[error("not an envelope: {0}")]
+    #[error("not a valid envelope: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("payload is empty")]
     NoPayload,

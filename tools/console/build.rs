@@ -41,7 +41,7 @@ fn file_table(root: &Path) -> Result<String, Box<dyn Error>> {
     let mut table = "&[\n".to_owned();
     for file in &files {
         let name = file.strip_prefix(root)?.to_string_lossy();
-        let file = file.to_str().ok_or("the path of the workspace is not UTF-8")?;
+        let file = file.to_str().ok_or("the workspace path is not valid UTF-8")?;
         writeln!(table, "    ({name:?}, include_bytes!({file:?})),")?;
     }
     table.push(']');

@@ -58,10 +58,10 @@ impl Families {
         Self {
             conn_opened: registry.counter(
                 "grpc.comm.conn_opened",
-                "Connections accepted by the gRPC listeners. Subtract the closed connections to get the open ones.",
+                "Connections accepted by the gRPC listeners. Opened minus closed is the number of active connections.",
             ),
             conn_closed: registry
-                .counter("grpc.comm.conn_closed", "Connections of the gRPC listeners that were closed."),
+                .counter("grpc.comm.conn_closed", "Connections closed on the gRPC listeners."),
             streams: Streams::new(registry),
             unary: Unary::new(registry),
         }
@@ -106,7 +106,7 @@ impl Streams {
             ),
             received: registry.counters(
                 "grpc.server.stream_requests_received",
-                "Streams that were opened.",
+                "Stream requests received.",
                 METHOD,
             ),
             completed: registry.counters(

@@ -31,8 +31,8 @@ impl Process {
             cpu: registry.total("process_cpu_seconds_total", "CPU time used, in seconds."),
             open_files: registry.gauge("process_open_fds", "Open files and sockets."),
             open_files_max: registry.gauge("process_max_fds", "Maximum number of open files and sockets."),
-            resident: registry.gauge("process_resident_memory_bytes", "Memory in use, in bytes."),
-            address_space: registry.gauge("process_virtual_memory_bytes", "Address space in use, in bytes."),
+            resident: registry.gauge("process_resident_memory_bytes", "Resident memory size, in bytes."),
+            address_space: registry.gauge("process_virtual_memory_bytes", "Virtual memory size, in bytes."),
         }
     }
 

@@ -54,7 +54,10 @@ impl<'a> Assembly<'a> {
     pub fn listen(&mut self, path: &str) -> Listen {
         let text = self.values.text(path);
         Listen::parse(text).unwrap_or_else(|| {
-            self.problem(path, format!("{path} is '{text}', but HOST:PORT is expected"));
+            self.problem(
+                path,
+                format!("invalid value '{text}' for {path}: expected HOST:PORT"),
+            );
             Listen {
                 host: String::new(),
                 port: 0,
@@ -149,7 +152,7 @@ impl<'a> Assembly<'a> {
         }
         if !self.values.unknown_accepted.is_empty() {
             let keys = self.values.unknown_accepted.join(", ");
-            self.warn(format!("these keys are set but unknown: {keys}"));
+            self.warn(format!("ignoring unknown keys: {keys}"));
         }
     }
 
@@ -158,8 +161,8 @@ impl<'a> Assembly<'a> {
             let names = self.values.quoted_variables.join(", ");
             self.warn(format!(
                 "these environment variables have quotes around their value, which are treated as part of \
-                 it: {names}; Docker does not remove quotes in an env file or a compose file list, so write \
-                 NAME=VALUE there"
+                 it: {names}; Docker does not strip quotes in env files or compose file lists, so use \
+                 NAME=VALUE without quotes"
             ));
         }
         if !self.values.idle_variables.is_empty() {

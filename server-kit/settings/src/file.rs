@@ -10,7 +10,7 @@ use crate::SettingsError;
 /// Deepest nesting; real files need about five.
 const DEPTH_MAX: usize = 16;
 
-pub(crate) const NO_TEXTS: &str = "a list whose elements are not all strings";
+pub(crate) const NO_TEXTS: &str = "expected all list elements to be strings";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
@@ -54,7 +54,7 @@ pub(crate) fn settings(file: &Path, text: &str) -> Result<Vec<Setting>, Settings
             value if is_empty(value) => {}
             Value::Map(map) => walk("", map, 0, &mut found),
             _ => {
-                let what = "the file should consist of sections with keys";
+                let what = "expected a mapping of sections at the top level of the file";
                 return Err(broken(root.line(), what.to_owned()));
             }
         }

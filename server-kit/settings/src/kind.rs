@@ -9,7 +9,7 @@ use crate::table::Kind;
 
 pub(crate) const NO_MAP: &str = "expected a map of names to settings, such as {name: {setting: value}}";
 
-pub(crate) const NO_RECORDS: &str = "a list of maps is expected, such as [{name: value}]";
+pub(crate) const NO_RECORDS: &str = "expected a list of maps, such as [{name: value}]";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value {
@@ -93,7 +93,7 @@ fn flag(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
         "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-        _ => Err(format!("'{text}' is neither true nor false")),
+        _ => Err(format!("'{text}' is not a valid boolean; expected true or false")),
     }
 }
 
@@ -119,7 +119,9 @@ fn decimal(text: &str) -> Result<f64, String> {
 fn size(text: &str) -> Result<u64, String> {
     bytes(text)
         .filter(|bytes| u32::try_from(*bytes).is_ok())
-        .ok_or_else(|| format!("'{text}' is not a size below 4 GiB, such as 65536, 64k or 1 MB"))
+        .ok_or_else(|| {
+            format!("'{text}' is not a valid size; expected a value below 4 GiB, such as 65536, 64k or 1 MB")
+        })
 }
 
 /// Bytes: `65536`, `64k`, `1 MB`, `2g`; the units are powers of 1024.

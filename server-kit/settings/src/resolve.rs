@@ -113,7 +113,7 @@ impl Resolver<'_> {
 
     fn write(&mut self, path: &str, lower: String, raw: Raw, origin: Origin) {
         if let Some(Origin::Line(first)) = self.written.get(&lower).map(|before| &before.origin) {
-            let what = format!("{path} is set a second time (first in line {first})");
+            let what = format!("duplicate key {path} (first set on line {first})");
             self.problem(origin, what);
             return;
         }
@@ -285,9 +285,9 @@ fn typed(key: &Key, raw: Raw, folder: &Path) -> Result<Value, String> {
         (Kind::Records, Raw::Records(records)) => Value::Records(records),
         (Kind::Records, _) => return Err(kind::NO_RECORDS.to_owned()),
         (_, Raw::Records(_)) => return Err(NO_TEXTS.to_owned()),
-        (_, Raw::List(_)) => return Err("one value is expected, not a list".to_owned()),
+        (_, Raw::List(_)) => return Err("expected a single value, found a list".to_owned()),
         (_, Raw::Odd(what)) => return Err(what.to_owned()),
-        (_, Raw::Empty | Raw::Section | Raw::Parts(_)) => return Err("a value is expected".to_owned()),
+        (_, Raw::Empty | Raw::Section | Raw::Parts(_)) => return Err("expected a value".to_owned()),
     };
     Ok(match (key.kind, value) {
         (Kind::Path(Base::ConfigFile), Value::Text(path)) => Value::Text(beside(folder, &path)),

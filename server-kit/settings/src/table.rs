@@ -152,7 +152,7 @@ impl Table {
             }
             if !variables.insert(variable.clone()) {
                 faults.push(format!(
-                    "{}: {variable} is also the variable of another key",
+                    "{}: environment variable {variable} is already used by another key",
                     key.path
                 ));
             }

@@ -68,7 +68,7 @@ fn mistyped_key_error_includes_suggestion() {
         warnings,
         [
             "Follow.Twice is set, but has no effect here: once is enough",
-            "these keys are set but unknown: Extras.Any",
+            "ignoring unknown keys: Extras.Any",
             "these environment variables do not match any key: ORDAIN_AGENT_FOLLOW_PATIENSE (did you mean \
              ORDAIN_AGENT_FOLLOW_PATIENCE?)",
         ]
@@ -92,7 +92,7 @@ fn bad_default_or_shared_variable_is_table_fault() {
         [
             "environment variable AGENT_FOLLOW_PATIENCE: Follow.Patience: '5' is not a valid duration, such as 5s, 642ms, \
              1m30s or 2h",
-            "Follow.Time_Max: AGENT_FOLLOW_TIME_MAX is also the variable of another key",
+            "Follow.Time_Max: environment variable AGENT_FOLLOW_TIME_MAX is already used by another key",
         ]
     );
     assert_eq!(TABLE.faults(), Vec::<String>::new());
@@ -190,7 +190,7 @@ fn incomplete_listener_is_reported_for_its_section() {
     assert_eq!(
         problems,
         [
-            "Listen.Address is 'here', but HOST:PORT is expected",
+            "invalid value 'here' for Listen.Address: expected HOST:PORT",
             "Listen.TLS.Enabled is true, but Listen.TLS.Certificate is not set",
         ]
     );

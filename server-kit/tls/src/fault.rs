@@ -79,7 +79,7 @@ fn alert_fault(alert: Alert, who: &str) -> String {
         Alert::BadCertificate | Alert::CertificateUnknown => None,
         Alert::UnknownCA => Some("does not trust its CA"),
         Alert::CertificateExpired => Some("reports that it has expired"),
-        Alert::CertificateRevoked => Some("reports that it is revoked"),
+        Alert::CertificateRevoked => Some("reports that it has been revoked"),
         Alert::UnsupportedCertificate => Some("reports that it was issued for another purpose"),
         Alert::DecryptError => {
             Some("cannot verify a signature; it may trust a CA with the same name but a different key")
@@ -92,7 +92,7 @@ fn alert_fault(alert: Alert, who: &str) -> String {
         }
         Alert::NoApplicationProtocol => return other_protocol(who),
         Alert::UnrecognisedName => {
-            return format!("the {who} has no certificate for the name that was dialled");
+            return format!("the {who} has no certificate for the requested server name");
         }
         Alert::HandshakeFailure | Alert::ProtocolVersion | Alert::InsufficientSecurity => {
             return format!(
@@ -111,13 +111,13 @@ fn alert_fault(alert: Alert, who: &str) -> String {
 }
 
 fn other_protocol(who: &str) -> String {
-    format!("the {who} uses another protocol: gRPC (HTTP/2) and HTTP/1.1 have separate listeners")
+    format!("the {who} uses a different protocol: gRPC (HTTP/2) and HTTP/1.1 have separate listeners")
 }
 
 /// Returns the predicate of a sentence about a certificate, such as `expired on ...`.
 fn predicate(fault: &CertificateError) -> String {
     match fault {
-        CertificateError::BadEncoding => "cannot be read as X.509".to_owned(),
+        CertificateError::BadEncoding => "cannot be parsed as X.509".to_owned(),
         CertificateError::Expired => "has expired, or is not valid yet".to_owned(),
         CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}", date(*not_after)),
         CertificateError::NotValidYet => "is not valid yet".to_owned(),
@@ -137,7 +137,9 @@ fn predicate(fault: &CertificateError) -> String {
         CertificateError::InvalidPurposeContext { required, .. } => {
             format!("is not valid for {required} (extendedKeyUsage)")
         }
-        CertificateError::ApplicationVerificationFailure => "is not the expected one".to_owned(),
+        CertificateError::ApplicationVerificationFailure => {
+            "does not match the expected certificate".to_owned()
+        }
         CertificateError::Other(reason) => match reason.0.downcast_ref() {
             Some(TlsCertificateError::Chain(reason)) => format!("cannot be verified: {reason}"),
             _ => "cannot be verified".to_owned(),
@@ -149,8 +151,7 @@ fn predicate(fault: &CertificateError) -> String {
 /// Lists the hosts of a certificate that does not match the dialled host.
 fn instead(hosts: &[String]) -> String {
     if hosts.is_empty() {
-        return ": it has no subjectAltName, which X.509 version 1 does not support; reissue it with the host names \
-             that are dialled"
+        return ": it has no subjectAltName, which X.509 version 1 does not support; reissue it with the server's host names"
             .to_owned();
     }
     let more = if hosts.len() > HOSTS_MAX { ", ..." } else { "" };

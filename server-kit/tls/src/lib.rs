@@ -65,7 +65,7 @@ pub enum TlsError {
     #[error("certificate authority file contains no certificate: {0}")]
     Authority(pem::Error),
     /// A CA certificate is invalid.
-    #[error("certificate authority is unusable: {}", certificate_fault(.0))]
+    #[error("invalid CA certificate: {}", certificate_fault(.0))]
     AuthorityUnusable(rustls::Error),
     /// The file of the client certificate holds no certificate.
     #[error("client certificate file contains no certificate: {0}")]

@@ -78,7 +78,7 @@ pub fn described(character: char) -> String {
         '\u{a0}' | '\u{202f}' => "a no-break space",
         '\u{3000}' => "a full-width space",
         _ if is_invisible(character) => "an invisible character",
-        _ => "a special space",
+        _ => "a non-ASCII whitespace character",
     };
     let code = u32::from(character);
     format!("{name} (U+{code:04X}); replace it with an ordinary space, or delete it")

@@ -118,7 +118,7 @@ impl<'a> Builder<'a> {
             Event::SequenceStart(anchor, _) => (anchor, Value::List(self.list()?)),
             Event::MappingStart(anchor, _) => (anchor, Value::Map(self.map()?)),
             Event::Alias(anchor) => return self.alias(anchor, line),
-            _ => return Err(self.wrong(line, YamlFault::Syntax("a value is missing here".to_owned()))),
+            _ => return Err(self.wrong(line, YamlFault::Syntax("expected a value".to_owned()))),
         };
         let node = Node { line, value };
         if anchor > 0 {

@@ -62,7 +62,7 @@ impl<'a> Cursor<'a> {
         match &self.node.value {
             Value::Map(map) => Ok(map),
             _ if self.is_null() => Ok(&NO_ENTRIES),
-            other => Err(self.wrong(format!("should be a map of keys, not {}", form(other)))),
+            other => Err(self.wrong(format!("should be a map, not {}", form(other)))),
         }
     }
 
@@ -113,9 +113,7 @@ impl<'a> Cursor<'a> {
                 .map(|(index, node)| self.step(format!("{}[{index}]", self.path), node))
                 .collect()),
             _ if self.is_null() => Ok(Vec::new()),
-            Value::Map(_) => {
-                Err(self.wrong("should be a list, not a map of keys: put a dash before its first key"))
-            }
+            Value::Map(_) => Err(self.wrong("should be a list, not a map: add a dash before the first key")),
             other @ Value::Scalar(_) => Err(self.wrong(format!("should be a list, not {}", form(other)))),
         }
     }
@@ -145,6 +143,6 @@ fn form(value: &Value) -> String {
     match value {
         Value::Scalar(scalar) => format!("{:?}", scalar.text),
         Value::List(_) => "a list".to_owned(),
-        Value::Map(_) => "a map of keys".to_owned(),
+        Value::Map(_) => "a map".to_owned(),
     }
 }

@@ -32,14 +32,14 @@ pub enum YamlFault {
     /// A case-insensitive key occurs twice with different capitalization.
     #[error("duplicate key, first used as {other} on line {first_line}")]
     OtherSpelling { other: String, first_line: usize },
-    #[error("a key should be text")]
+    #[error("keys must be strings")]
     Key,
-    #[error("unknown alias *{name}: there is no &{name} before it")]
+    #[error("unknown alias *{name}: anchor &{name} must be defined first")]
     UnknownAlias { name: String },
     /// An alias inside of its own anchor.
     #[error("alias refers to itself")]
     AliasOfItself,
-    #[error("<< should be followed by a map, an alias of one, or a list of these")]
+    #[error("the merge key << requires a map, an alias to a map, or a list of maps")]
     Merge,
     #[error("the file exceeds {BYTES_MAX} bytes after expanding its aliases")]
     TooLarge,

@@ -53,7 +53,9 @@ pub fn suspicious_character(argument: &str) -> Option<String> {
     match argument.chars().next()? {
         '‐'..='―' | '−' => return Some("a typographic dash; type - or -- instead".to_owned()),
         '“' | '”' | '„' | '‘' | '’' => {
-            return Some("typographic quotes, which the shell keeps; type \" or ' instead".to_owned());
+            return Some(
+                "typographic quotes, which the shell does not strip; type \" or ' instead".to_owned(),
+            );
         }
         _ => {}
     }

@@ -99,7 +99,7 @@ fn alias_copies_value_and_keeps_anchor_line() {
 fn unknown_alias_is_reported_by_name() {
     assert_eq!(
         refused("a: 1\nb: {c: [*Org9, 2]}\n"),
-        "f.yaml:2: b.c: unknown alias *Org9: there is no &Org9 before it"
+        "f.yaml:2: b.c: unknown alias *Org9: anchor &Org9 must be defined first"
     );
     assert!(refused("ö: *Örg9\n").contains("*Örg9"));
     assert!(refused("a: &A [1, *A]").contains("refers to itself"));
@@ -186,7 +186,7 @@ fn merging_non_maps_is_rejected() {
     ] {
         assert_eq!(
             refused(text),
-            "f.yaml:1: a.<<: << should be followed by a map, an alias of one, or a list of these"
+            "f.yaml:1: a.<<: the merge key << requires a map, an alias to a map, or a list of maps"
         );
     }
 }
@@ -213,7 +213,7 @@ fn wrong_value_shape_is_reported_with_location() {
     for (error, text) in [
         (
             a.get("x").unwrap_err(),
-            "f.yaml:1: a: should be a map of keys, not a list",
+            "f.yaml:1: a: should be a map, not a list",
         ),
         (
             b.elements().unwrap_err(),
@@ -225,7 +225,7 @@ fn wrong_value_shape_is_reported_with_location() {
         ),
         (
             root.scalar().unwrap_err(),
-            "f.yaml:1: should be a single value, not a map of keys",
+            "f.yaml:1: should be a single value, not a map",
         ),
     ] {
         assert_eq!(error.to_string(), text);

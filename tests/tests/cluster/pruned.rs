@@ -404,7 +404,7 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
     assert_has_a_gap(&cluster, 0).await;
     assert_has(
         &ended_with(3, &cluster.ordain_at(0, &["doctor"])),
-        "serves its blocks before 8",
+        "serves blocks before block 8",
     );
 
     cluster.members[0].node.kill();

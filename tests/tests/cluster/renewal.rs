@@ -159,7 +159,7 @@ pub(crate) async fn premature_majority_restart_advises_restoring_old_files() {
         .output()
         .expect("ordain should run");
     let told = String::from_utf8_lossy(&doctor.stdout).into_owned();
-    let advice = "next: first restore the old certificates and keys of a majority of the nodes";
+    let advice = "next: first restore the old certificates and keys on a majority of the nodes";
     assert!(told.contains(advice), "{told}");
     cluster.stop(&[1]);
     for (file, name) in [(&old[0].1.certificate, "crt"), (&old[0].1.key, "key")] {

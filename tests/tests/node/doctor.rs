@@ -68,11 +68,11 @@ async fn healthy_cluster_passes_and_consenters_are_dialled() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let shown = until(0, || ordain_doctor(&cluster));
     assert!(
-        shown.contains("3 of 3 consenters are reachable with the correct certificate, 2 are needed"),
+        shown.contains("3 of 3 consenters are reachable with the correct certificate; a quorum requires 2"),
         "{shown}"
     );
     assert!(shown.contains("ok       clocks: within "), "{shown}");
-    assert!(shown.ends_with("\nnothing wrong was found\n"), "{shown}");
+    assert!(shown.ends_with("\nno problems found\n"), "{shown}");
     assert!(!shown.contains('\x1b'), "{shown}");
 }
 
@@ -84,17 +84,17 @@ async fn stopped_node_is_reported_with_quorum_impact() {
     let gone = address(&cluster, 1);
     let consenter = finding(
         &shown,
-        &format!("consenter {gone} of fixture: cannot be reached from here: "),
+        &format!("consenter {gone} of fixture: unreachable from this host: "),
     );
     assert!(
-        consenter.contains("next: is the orderer running there"),
+        consenter.contains("next: check that the orderer is running"),
         "{consenter}"
     );
     let node = finding(&shown, &format!("PROBLEM  node {gone}: "));
     assert!(node.contains("orderer doctor on that machine"), "{node}");
     let quorum = finding(&shown, "channel fixture: 2 of 3 consenters are reachable");
     assert!(
-        quorum.contains("next: if one more fails, the channel stops"),
+        quorum.contains("next: one more failure will halt the channel"),
         "{quorum}"
     );
 }
@@ -183,13 +183,13 @@ async fn local_doctor_reports_membership_and_peers() {
             "this node in fixture: this node is consenter {}, and its certificates match the config",
             address(&cluster, 0)
         ),
-        "3 of 3 consenters are reachable with the correct certificate, 2 are needed".to_owned(),
+        "3 of 3 consenters are reachable with the correct certificate; a quorum requires 2".to_owned(),
         format!(
             "general listener {}: process {} (orderer) is listening on this port",
             address(&cluster, 0),
             cluster.members[0].node.id()
         ),
-        "\nnothing wrong was found\n".to_owned(),
+        "\nno problems found\n".to_owned(),
     ] {
         assert!(shown.contains(&part), "{part} in\n{shown}");
     }
@@ -202,7 +202,7 @@ async fn bft_member_is_recognised_by_enrolment_key() {
     let own = address(&cluster, 0);
     for part in [
         &format!("this node is consenter {own}, and its enrolment key matches the config"),
-        "4 of 4 consenters are reachable with the correct certificate, 3 are needed",
+        "4 of 4 consenters are reachable with the correct certificate; a quorum requires 3",
     ] {
         assert!(shown.contains(part), "{part} in\n{shown}");
     }
@@ -419,8 +419,8 @@ async fn doctor_checks_bft_enrolment_key_and_quorum() {
         format!(
             "this node in fixture: this node is consenter {own}, and its enrolment key matches the config"
         ),
-        "4 of 4 consenters are reachable with the correct certificate, 3 are needed".to_owned(),
-        "\nnothing wrong was found\n".to_owned(),
+        "4 of 4 consenters are reachable with the correct certificate; a quorum requires 3".to_owned(),
+        "\nno problems found\n".to_owned(),
     ] {
         assert!(shown.contains(&part), "{part} in\n{shown}");
     }
@@ -446,7 +446,7 @@ async fn doctor_checks_bft_enrolment_key_and_quorum() {
     );
     let quorum = finding(&shown, "channel fixture: 3 of 4 consenters are reachable");
     assert!(
-        quorum.contains("next: if one more fails, the channel stops"),
+        quorum.contains("next: one more failure will halt the channel"),
         "{quorum}"
     );
 }

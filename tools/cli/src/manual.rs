@@ -77,7 +77,10 @@ fn check_command(command: &Command, parent: &str) {
     let help = command.clone().render_long_help().to_string();
     assert!(command.get_about().is_some(), "{name} has no description");
     assert!(help.contains("Example"), "{name} has no example");
-    assert!(help.contains(&name), "{name} is not in its example:\n{help}");
+    assert!(
+        help.contains(&name),
+        "the example for {name} does not use the command:\n{help}"
+    );
     for argument in command.get_arguments() {
         let id = argument.get_id();
         assert!(argument.get_help().is_some(), "{name}: {id} has no help text");

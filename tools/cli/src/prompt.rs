@@ -33,6 +33,6 @@ pub fn require_terminal(yes: bool, action: &str, hint: &str) -> Result<(), Failu
     if yes || io::stdin().is_terminal() {
         return Ok(());
     }
-    let message = format!("cannot ask whether to {action}: standard input is not a terminal");
+    let message = format!("cannot prompt for confirmation to {action}: standard input is not a terminal");
     Err(Failure::usage(message).hint(hint))
 }

@@ -47,7 +47,7 @@ pub enum CopyError {
         path: PathBuf,
     },
     /// The file is corrupt, or is not a copy.
-    #[error("{} is not a copy of a chain, or is damaged from byte {offset} on: {what}", path.display())]
+    #[error("{} is not a backup file, or is corrupt at byte {offset}: {what}", path.display())]
     Broken {
         /// The copy.
         path: PathBuf,
@@ -57,7 +57,7 @@ pub enum CopyError {
         what: String,
     },
     /// The newest block fails verification.
-    #[error("newest block in {}: {source}", path.display())]
+    #[error("cannot verify the newest block in {}: {source}", path.display())]
     Newest {
         /// The copy.
         path: PathBuf,
@@ -332,7 +332,7 @@ impl BlockCopy {
         block.ok_or_else(|| {
             self.broken(
                 head.offset,
-                "the record's fields do not add up to its length".to_owned(),
+                "the record length does not match the total size of its fields".to_owned(),
             )
         })
     }
@@ -355,7 +355,7 @@ pub enum AppendError {
     #[error(transparent)]
     Verify(#[from] VerifyError),
     /// The block cannot be written.
-    #[error("cannot write the copy: {0}")]
+    #[error("cannot write the backup file: {0}")]
     Disk(#[from] io::Error),
 }
 

@@ -113,8 +113,8 @@ impl App {
         }
         let block = self.source.block(number).await?;
         let bundle = Bundle::from_block(&block.decode().map_err(Refusal::unreadable)?);
-        let bundle =
-            bundle.map_err(|error| Refusal::unreadable(format!("config in block {number}: {error}")))?;
+        let bundle = bundle
+            .map_err(|error| Refusal::unreadable(format!("invalid config in block {number}: {error}")))?;
         let found = (number, Arc::new(bundle));
         let mut configs = self.configs.lock();
         configs.push_back(found.clone());

@@ -87,7 +87,8 @@ impl Channels {
             ..self.connection.clone()
         };
         let failed = |cause: &dyn std::error::Error| {
-            let next = "check the channel name, and that the console's identity may read the channel";
+            let next =
+                "check the channel name, and that the console's identity has read access to the channel";
             Refusal::not_found(format!("cannot open channel {channel}: {cause}"), next)
         };
         let App {

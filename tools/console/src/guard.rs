@@ -80,7 +80,7 @@ impl Guard {
         Err(Refusal::new(
             StatusCode::MISDIRECTED_REQUEST,
             "the console is not served under this host name",
-            "start it with --name and the host name that browsers use",
+            "start the console with --name set to the host name used in the browser",
         ))
     }
 
@@ -92,7 +92,8 @@ impl Guard {
             return Err(Refusal::new(
                 StatusCode::FORBIDDEN,
                 "cross-origin requests are not allowed",
-                "open the console directly; behind a proxy, start it with --name and the host name that browsers use",
+                "open the console directly; if it is behind a proxy, start it with --name set to the host \
+                 name used in the browser",
             ));
         }
         let cookies = headers

@@ -160,7 +160,7 @@ async fn channel_list(State(channels): State<Arc<Channels>>) -> Json<ChannelList
 
 fn numbers<T>(path: Numbers<T>) -> Result<T, Refusal> {
     let invalid =
-        |error: PathRejection| Refusal::invalid(error.body_text(), "address blocks and envelopes by number");
+        |error: PathRejection| Refusal::invalid(error.body_text(), "specify blocks and envelopes by number");
     path.map(|Path(numbers)| numbers).map_err(invalid)
 }
 

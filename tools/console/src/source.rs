@@ -51,7 +51,7 @@ pub(crate) enum SourceError {
         /// The queried nodes, with the errors of those that did not respond.
         nodes: String,
     },
-    #[error("no node delivers blocks: {0}")]
+    #[error("cannot fetch blocks from any node: {0}")]
     Unavailable(String),
 }
 
@@ -75,7 +75,8 @@ impl From<SourceError> for Refusal {
             SourceError::Unavailable(_) => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 error.to_string(),
-                "check that a node is running and that this identity may read the channel; `ordain doctor` checks both",
+                "check that a node is running and that this identity has read access to the channel; `ordain \
+                 doctor` checks both",
             ),
         }
     }

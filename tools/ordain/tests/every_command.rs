@@ -400,7 +400,7 @@ fn load_exceeding_memory_limit_is_rejected() {
     let output = ordain(folder.path(), &words("bench -c connection.json -n 100000000"));
     let errors = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{errors}");
-    for part in ["100000000 envelopes", "4096 MiB are allowed", "--memory"] {
+    for part in ["100000000 envelopes", "the limit is 4096 MiB", "--memory"] {
         assert!(errors.contains(part), "no {part:?} in {errors}");
     }
 }

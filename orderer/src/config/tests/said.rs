@@ -97,7 +97,7 @@ fn all_problems_are_reported_together() {
     let text = error.to_string();
     for part in [
         "orderer.yaml:2: General.ListenPort: 'seven' is not a valid port number (0 to 65535)",
-        "orderer.yaml:4: General.TLS.Enabled: 'maybe' is neither true nor false",
+        "orderer.yaml:4: General.TLS.Enabled: 'maybe' is not a valid boolean; expected true or false",
         "orderer.yaml:5: General.Keepalive is a section, not a single value",
         "environment variable ORDERER_GENERAL_CONNECTIONTIMEOUT: General.ConnectionTimeout: '5' is not a valid duration",
     ] {
@@ -110,7 +110,7 @@ fn a_key_twice_in_different_case_is_refused() {
     let text = refusal("General:\n  ListenPort: 1\n  listenport: 2\n");
     assert_eq!(
         text,
-        "/etc/node/orderer.yaml:3: General.listenport is set a second time (first in line 2)"
+        "/etc/node/orderer.yaml:3: duplicate key General.listenport (first set on line 2)"
     );
 }
 
@@ -152,7 +152,7 @@ fn relations_between_keys_are_checked() {
             "General: {ListenAddress: '0.0.0.0:7050'}",
             "the port must be set in General.ListenPort",
         ),
-        ("Admin: {ListenAddress: localhost}", "HOST:PORT is expected"),
+        ("Admin: {ListenAddress: localhost}", "expected HOST:PORT"),
         (
             "General: {Backoff: {Multiplier: 0.5}}",
             "retry delays must not decrease",

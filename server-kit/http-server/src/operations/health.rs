@@ -98,7 +98,7 @@ impl Heartbeat {
         let silent = now.saturating_duration_since(self.began).saturating_sub(last);
         (silent > SILENCE_MAX).then(|| FailedCheck {
             component: "runtime".to_owned(),
-            reason: format!("no task has run for {} s", silent.as_secs()),
+            reason: format!("no task has been scheduled for {} s", silent.as_secs()),
         })
     }
 }
@@ -115,7 +115,10 @@ mod tests {
         let failed = health.failed_checks(now + SILENCE_MAX + Duration::from_secs(10));
         assert_eq!(failed.len(), 1);
         assert_eq!(failed[0].component, "runtime");
-        assert!(failed[0].reason.starts_with("no task has run for "), "{failed:?}");
+        assert!(
+            failed[0].reason.starts_with("no task has been scheduled for "),
+            "{failed:?}"
+        );
     }
 
     #[tokio::test]

@@ -101,7 +101,7 @@ async fn set_logspec(shared: &Shared, request: Request) -> Response {
     let body = match tokio::time::timeout(BODY_TIMEOUT, reading).await {
         Ok(Ok(body)) => body,
         Ok(Err(error)) => {
-            let reason = format!("cannot read the body (at most {SPEC_BYTES_MAX} bytes): {error}");
+            let reason = format!("cannot read the request body (limit is {SPEC_BYTES_MAX} bytes): {error}");
             return reply::bad_request(&reason);
         }
         Err(_) => {

@@ -19,8 +19,8 @@ use super::{TlsError, files};
 
 /// Explains why servers cannot use an X.509 version 1 certificate.
 const OLDER_VERSION: &str = "the certificate is X.509 version 1, which has no subjectAltName, so clients and other orderers reject it. \
-     Reissue it for the same key with the host names that they dial: openssl x509 -req creates a version 3 \
-     certificate with -extfile FILE, where FILE has subjectAltName = DNS:HOST";
+     Reissue it for the same key with the server's host names. To create a version 3 certificate, run openssl \
+     x509 -req with -extfile FILE, where FILE contains subjectAltName = DNS:HOST";
 
 /// A certificate with its key.
 #[derive(Debug)]

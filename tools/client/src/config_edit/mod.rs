@@ -74,7 +74,7 @@ pub enum EditError {
         reason: KeyError,
     },
     /// A path that does not lead to this kind of element.
-    #[error("{path:?} is not a valid path of a {what}; it should look like {example}")]
+    #[error("{path:?} is not a valid {what} path; expected a path such as {example}")]
     Path {
         /// The path.
         path: String,
@@ -84,7 +84,7 @@ pub enum EditError {
         example: &'static str,
     },
     /// There is no application or orderer organisation with this name.
-    #[error("unknown organisation {name}; the organisations are {}", list(known))]
+    #[error("unknown organisation {name}; available organisations: {}", list(known))]
     NoOrganisation {
         /// The requested name.
         name: String,
@@ -92,7 +92,9 @@ pub enum EditError {
         known: Vec<String>,
     },
     /// The last organisation of a group cannot be removed, because the group could then never be changed.
-    #[error("{path} is the last organisation of its group; without it the group could never be changed")]
+    #[error(
+        "cannot remove {path}: it is the last organisation in its group, and an empty group can never be modified"
+    )]
     LastOrganisation {
         /// The organisation.
         path: String,
@@ -151,7 +153,7 @@ pub enum EditError {
         kind: String,
     },
     /// Only consenters of BFT channels have an enrolment certificate in the config.
-    #[error("{path} is {kind:?}; only consenters of BFT channels are listed with an identity")]
+    #[error("{path} is {kind:?}; consenter identities apply only to BFT channels")]
     NotBft {
         /// The value with the type.
         path: String,
@@ -159,7 +161,7 @@ pub enum EditError {
         kind: String,
     },
     /// The enrolment certificate of a BFT consenter is missing or unacceptable.
-    #[error("{path}: enrolment certificate of {address}: {reason}")]
+    #[error("{path}: invalid enrolment certificate for {address}: {reason}")]
     Enrolment {
         /// The value with the consenters.
         path: String,
@@ -177,7 +179,7 @@ pub enum EditError {
         kind: String,
     },
     /// No consenter has this address.
-    #[error("{path}: {address} is not a consenter; the consenters are {}", list(known))]
+    #[error("{path}: {address} is not a consenter; current consenters: {}", list(known))]
     NoConsenter {
         /// The value with the consenters.
         path: String,
@@ -203,7 +205,7 @@ pub enum EditError {
         address: String,
     },
     /// A consenter's TLS certificate is invalid.
-    #[error("{path}: TLS certificate of {address}: {source}")]
+    #[error("{path}: invalid TLS certificate for {address}: {source}")]
     Certificate {
         /// The value with the consenters.
         path: String,
@@ -237,7 +239,7 @@ pub enum EditError {
         reason: String,
     },
     /// The batch timeout is not a duration above 0.
-    #[error("{path}: a batch timeout must be longer than 0")]
+    #[error("{path}: the batch timeout must be greater than 0")]
     Timeout {
         /// The value with the timeout.
         path: String,

@@ -53,7 +53,7 @@ fn changed(type_name: &str, message: &[u8], changes: &[(String, String)]) -> Res
         let Some(member) = members.get_mut(&snake_case(name)) else {
             let known: Vec<_> = members.keys().map(String::as_str).collect();
             return Err(format!(
-                "unknown option {name}; the options are {}",
+                "unknown option {name}; valid options: {}",
                 known.join(", ")
             ));
         };

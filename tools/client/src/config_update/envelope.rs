@@ -33,7 +33,7 @@ pub enum UpdateFileError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The envelope has another type.
-    #[error("header type is {found}, but a config update has type {}", HeaderType::ConfigUpdate as i32)]
+    #[error("unexpected header type {found}; expected {} (config update)", HeaderType::ConfigUpdate as i32)]
     Type {
         /// The type.
         found: i32,

@@ -38,7 +38,7 @@ pub enum FetchError {
         source: MetadataError,
     },
     /// The config block has no valid config.
-    #[error("config in block {number}: {source}")]
+    #[error("invalid config in block {number}: {source}")]
     Config {
         /// Number of the block.
         number: BlockNumber,

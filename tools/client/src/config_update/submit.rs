@@ -64,7 +64,7 @@ pub enum WaitError {
         source: ConfigBlockError,
     },
     /// A config block has an invalid config.
-    #[error("config in block {number}: {source}")]
+    #[error("invalid config in block {number}: {source}")]
     Config {
         /// Number of the block.
         number: BlockNumber,

@@ -149,7 +149,7 @@ fn other_envelope_types_are_rejected() {
     let error = UpdateEnvelope::from_bytes(other).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "header type is 3, but a config update has type 2"
+        "unexpected header type 3; expected 2 (config update)"
     );
     UpdateEnvelope::from_bytes(Bytes::from_static(b"junk")).unwrap_err();
 }

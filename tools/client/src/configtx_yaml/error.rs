@@ -41,7 +41,7 @@ pub enum ConfigtxError {
         what: String,
     },
     /// There is no profile of this name.
-    #[error("{} has no profile {name}; it has {}", file.display(), list(known.iter()))]
+    #[error("{} has no profile {name}; available profiles: {}", file.display(), list(known.iter()))]
     NoProfile {
         /// The file.
         file: PathBuf,
@@ -51,7 +51,7 @@ pub enum ConfigtxError {
         known: Vec<String>,
     },
     /// There is no organisation of this name.
-    #[error("{} has no organisation named {name}; it has {}", file.display(), list(known.iter()))]
+    #[error("{} has no organisation named {name}; available organisations: {}", file.display(), list(known.iter()))]
     NoOrganization {
         /// The file.
         file: PathBuf,
@@ -92,7 +92,7 @@ fn list(names: impl ExactSizeIterator<Item: fmt::Display>) -> String {
 
 fn shown(folder: &Path) -> String {
     if folder.as_os_str().is_empty() {
-        return "the current folder".to_owned();
+        return "the current directory".to_owned();
     }
     folder.display().to_string()
 }

@@ -66,10 +66,10 @@ fn content_of_file(setting: &Setting<'_>, entries: Vec<(&str, Setting<'_>)>) -> 
         .into_iter()
         .find(|(key, _)| matches!(*key, "File" | "file"));
     let Some((_, path)) = named else {
-        return Err(setting.expected("a string, or a map with File"));
+        return Err(setting.expected("a string, or a map with a File key"));
     };
     let Some(scalar) = path.scalar().filter(|_| !path.is_null()) else {
-        return Err(path.expected("the path of a file"));
+        return Err(path.expected("a file path"));
     };
     let file = scalar.text();
     yaml::pasted::read_to_string(&file).map_err(|error| path.at.wrong(format!("cannot read {file}: {error}")))
@@ -92,7 +92,7 @@ impl Read for GoDuration {
         let number = scalar.and_then(|scalar| scalar.whole());
         match number {
             Some(number @ 1..NANOSECONDS_MIN) => Err(setting.at.wrong(format!(
-                "{number} without a unit is {value}: write {number}s or {number}ms"
+                "{number} without a unit is interpreted as {value}: use {number}s or {number}ms"
             ))),
             _ => Ok(value),
         }
@@ -141,7 +141,7 @@ impl<T: Read> Read for Names<T> {
             return Ok(maps.into_iter().flatten().collect());
         }
         let entries = setting.entries();
-        let entries = entries.ok_or_else(|| setting.expected("a map of names"))?;
+        let entries = entries.ok_or_else(|| setting.expected("a map keyed by name"))?;
         let given = entries.into_iter().filter(|(_, value)| !value.is_null());
         given
             .map(|(name, value)| Ok((name.to_owned(), T::read(&value)?)))
@@ -216,7 +216,7 @@ fn unknown(written: &str, keys: &[&'static str]) -> String {
     let offered = offered(keys);
     match nearest(written, offered.iter().copied()) {
         Some(meant) => format!("unknown key; did you mean {meant}?"),
-        None => format!("unknown key; the keys here are {}", offered.join(", ")),
+        None => format!("unknown key; expected one of {}", offered.join(", ")),
     }
 }
 

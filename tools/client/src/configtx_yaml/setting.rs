@@ -162,7 +162,7 @@ impl<'a> Setting<'a> {
             ValueSource::File(node) => match &node.value {
                 Value::Scalar(scalar) => format!("{:?}", scalar.text),
                 Value::List(_) => "a list".to_owned(),
-                Value::Map(_) => "a map of keys".to_owned(),
+                Value::Map(_) => "a map".to_owned(),
             },
         };
         self.at.wrong(format!("should be {expected}, not {found}"))

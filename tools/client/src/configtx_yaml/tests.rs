@@ -83,16 +83,21 @@ fn keys_are_case_insensitive_but_names_are_not() {
         "configtx.yaml:10: Profiles.P.Orderer.maxChannels: duplicate key, first used on line 9 with different capitalisation"
     );
     let error = read(&solo(""), &[]).unwrap().profile("p").unwrap_err();
-    assert_eq!(error.to_string(), "configtx.yaml has no profile p; it has P");
+    assert_eq!(
+        error.to_string(),
+        "configtx.yaml has no profile p; available profiles: P"
+    );
 }
 
 #[test]
 fn the_whole_file_is_checked() {
-    let unknown = "configtx.yaml:3: Profiles.Q.Orderer.Foo: unknown key; the keys here are OrdererType, ";
+    let unknown = "configtx.yaml:3: Profiles.Q.Orderer.Foo: unknown key; expected one of OrdererType, ";
     let error = refused("Profiles:\n  P: {}\n  Q: {Orderer: {Foo: }}\n", &[]);
     assert!(error.starts_with(unknown), "{error}");
     assert!(refused("x-note: 1\n", &[]).contains("configtx.yaml:1: x-note: unknown key"));
-    assert!(refused("Profiles: [1]\n", &[]).contains("Profiles[0]: should be a map of names, not \"1\""));
+    assert!(
+        refused("Profiles: [1]\n", &[]).contains("Profiles[0]: should be a map keyed by name, not \"1\"")
+    );
     assert!(
         refused("Organizations: [~]\n", &[]).contains("Organizations[0]: should be a map with the keys Name")
     );
@@ -199,7 +204,7 @@ fn invalid_environment_value_names_its_variable() {
          of nanoseconds, not \"soon\" (from the environment variable CONFIGTX_PROFILES_P_ORDERER_BATCHTIMEOUT)"
     );
     let set: Set<'_> = &[("CONFIGTX_PROFILES", "x")];
-    assert!(refused(&solo(""), set).contains("Profiles: should be a map of names, not \"x\""));
+    assert!(refused(&solo(""), set).contains("Profiles: should be a map keyed by name, not \"x\""));
 }
 
 #[test]
@@ -229,8 +234,8 @@ fn string_may_be_read_from_file() {
         "{error}"
     );
     for (written, text) in [
-        ("{}", "a map with File"),
-        ("{File: }", "the path of a file, not nothing"),
+        ("{}", "a map with a File key"),
+        ("{File: }", "a file path, not nothing"),
     ] {
         let error = refused(&solo(&format!("OrdererType: {written}")), &[]);
         assert!(error.contains(text), "{error}");
@@ -316,7 +321,7 @@ fn kafka_section_is_ignored_with_warning() {
 fn a_timeout_without_its_unit_is_refused() {
     assert_eq!(
         refused(&solo("BatchTimeout: 2"), &[]),
-        "configtx.yaml:9: Profiles.P.Orderer.BatchTimeout: 2 without a unit is 2ns: write 2s or 2ms"
+        "configtx.yaml:9: Profiles.P.Orderer.BatchTimeout: 2 without a unit is interpreted as 2ns: use 2s or 2ms"
     );
     let orderer = profile(&solo("BatchTimeout: 2500000000"), &[]).orderer;
     assert_eq!(orderer.batch_timeout.to_string(), "2.5s");
@@ -327,7 +332,7 @@ fn profile_without_orderer_section_is_rejected() {
     let text = "Profiles: {P: {Consortium: C, Application: {}}}\n";
     let error = read(text, &[]).unwrap().profile("P").unwrap_err().to_string();
     assert!(
-        error.contains("needs the section Orderer") && error.contains("add the section"),
+        error.contains("requires an Orderer section") && error.contains("add an Orderer section"),
         "{error}"
     );
 }
@@ -338,15 +343,15 @@ fn members_and_options_must_match_consensus_type() {
     let cases = [
         (
             "OrdererType: kafka".to_owned(),
-            "OrdererType: Kafka ordering is no longer supported: write etcdraft",
+            "OrdererType: Kafka ordering is no longer supported: use etcdraft",
         ),
         (
             "OrdererType: raft".to_owned(),
-            "OrdererType: unknown orderer type \"raft\": it should be solo, etcdraft or BFT",
+            "OrdererType: unknown orderer type \"raft\": expected solo, etcdraft or BFT",
         ),
         (
             "OrdererType: etcdraft".to_owned(),
-            "EtcdRaft: etcdraft needs at least one entry in Consenters",
+            "EtcdRaft: etcdraft requires at least one entry in Consenters",
         ),
         (
             "OrdererType: BFT".to_owned(),
@@ -432,7 +437,10 @@ fn foreign_organisation_is_empty_and_cannot_be_member() {
         "{error}"
     );
     let error = file.organization("Org2").unwrap_err().to_string();
-    assert_eq!(error, "configtx.yaml has no organisation named Org2; it has Org1");
+    assert_eq!(
+        error,
+        "configtx.yaml has no organisation named Org2; available organisations: Org1"
+    );
 }
 
 #[test]

@@ -40,13 +40,13 @@ pub enum UpdateError {
     #[error(transparent)]
     Mismatch(Box<Mismatch>),
     /// A running node does not listen at its new address.
-    #[error("the node of consenter {given} is running, but does not respond at this address")]
+    #[error("consenter {given} is running, but does not respond at this address")]
     Address {
         /// The address in the entry.
         given: String,
     },
     /// The channel would not accept the blocks that a running node signs.
-    #[error("the channel would reject the blocks of the node at {address}: {problem}")]
+    #[error("the channel would reject blocks signed by the node at {address}: {problem}")]
     Signer {
         /// Address of the node.
         address: String,
@@ -57,7 +57,7 @@ pub enum UpdateError {
 
 /// A TLS server certificate that is not valid for the host of its consenter.
 #[derive(Debug, thiserror::Error)]
-#[error("the other consenters could not reach {address}: its certificate is for {hosts}")]
+#[error("the other consenters would be unable to connect to {address}: its certificate is for {hosts}")]
 pub struct WrongHost {
     address: String,
     hosts: String,
@@ -78,7 +78,7 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<S
             return Err(ConsenterError::Invalid(Box::new(fault)).into());
         }
         warnings.push(format!(
-            "{fault}. It counts as failed until it is replaced or removed (ordain config replace-consenter)"
+            "{fault}. The consenter counts as failed until it is replaced or removed (ordain config replace-consenter)"
         ));
     }
     let before = entries(old);

@@ -59,7 +59,7 @@ pub struct RunningNode {
 /// An entry that does not have the key of the node at its address.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error(
-    "the node at {} does not order with the keys in its consenter entry: the entry has {}",
+    "the node at {} does not use the keys in its consenter entry: the entry has {}",
     address(entry),
     describe(certificate, owner.as_deref())
 )]
@@ -214,7 +214,7 @@ impl RunningNodes {
                 return Err(UpdateError::Mismatch(Box::new(mismatch)));
             }
             warnings.push(format!(
-                "{mismatch}. It counts as failed until it is restarted with that key"
+                "{mismatch}. The node counts as failed until it is restarted with that key"
             ));
         }
         self.check_renewed_tls(old, new)?;
@@ -292,7 +292,9 @@ impl RunningNodes {
             if !is_tolerated {
                 return Err(error);
             }
-            warnings.push(format!("{error}. Restart it with a new enrolment certificate"));
+            warnings.push(format!(
+                "{error}. Restart the node with a new enrolment certificate"
+            ));
         }
         Ok(warnings)
     }

@@ -18,8 +18,8 @@ pub fn oversized_new_view(config: &Bundle) -> Option<String> {
     // Headers and signatures come on top of the blocks.
     (bytes >= MESSAGE_BYTES_MAX).then(|| {
         format!(
-            "a view change can need a message of about {} MiB (2 x quorum x AbsoluteMaxBytes), and members that run Fabric or \
-             Ordain 0.1 accept at most {} MiB by default",
+            "a view change may require a message of about {} MiB (2 x quorum x AbsoluteMaxBytes), and \
+             members that run Fabric or Ordain 0.1 accept at most {} MiB by default",
             bytes >> 20,
             MESSAGE_BYTES_MAX >> 20
         )
@@ -43,12 +43,13 @@ pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
         warnings.extend(oversized_new_view(new).map(|what| format!("{what}; {NEW_VIEW_ADVICE}")));
     }
     if is_unprotected(new) && !is_unprotected(old) {
-        warnings.push("BFT with fewer than four consenters tolerates no faulty node".to_owned());
+        warnings.push("BFT with fewer than four consenters cannot tolerate any faulty nodes".to_owned());
     }
     let (before, after) = (tolerated_faults(old), tolerated_faults(new));
     if after < before {
         warnings.push(format!(
-            "fault tolerance drops: the channel tolerates {after} faulty of {} consenters, instead of {before} of {}",
+            "fault tolerance drops: the channel will tolerate the failure of {after} of {} consenters, down \
+             from {before} of {}",
             entries(new).len(),
             entries(old).len()
         ));

@@ -272,9 +272,7 @@ fn private_key(text: &str) -> Result<PrivateKey, &'static str> {
     let mut keys = blocks.iter().filter(|block| block.tag().ends_with("PRIVATE KEY"));
     let key = keys.next().ok_or("the file contains no PEM private key")?;
     if key.tag().starts_with("ENCRYPTED") || key.headers().get("Proc-Type").is_some() {
-        return Err(
-            "the key is encrypted; write it without a pass phrase: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW",
-        );
+        return Err("the key is encrypted; decrypt it with openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW");
     }
     PrivateKey::from_der(key.contents()).ok_or("the key is neither P-256 nor Ed25519")
 }

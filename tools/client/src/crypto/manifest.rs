@@ -40,7 +40,7 @@ pub enum ManifestError {
         source: std::io::Error,
     },
     /// The file is not valid.
-    #[error("{} does not parse: {source}", path.display())]
+    #[error("cannot parse {}: {source}", path.display())]
     Parse {
         /// The file.
         path: PathBuf,

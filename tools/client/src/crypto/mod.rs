@@ -42,7 +42,7 @@ pub enum CryptoError {
     #[error("cannot generate a key or a signature")]
     Key,
     /// The clock is outside the range of certificates.
-    #[error("the clock is too far from the present to date a certificate")]
+    #[error("cannot set the certificate's validity period: the system time is out of range")]
     Clock,
     /// A host name has characters that are invalid in certificates.
     #[error("host name {name:?} is not plain ASCII; specify its punycode form")]
@@ -51,7 +51,7 @@ pub enum CryptoError {
         name: String,
     },
     /// A file or folder already exists; it is left unchanged.
-    #[error("{} already exists and is not replaced; choose another folder or move it away", path.display())]
+    #[error("{} already exists and will not be overwritten; move it or choose another folder", path.display())]
     Exists {
         /// The existing path.
         path: PathBuf,

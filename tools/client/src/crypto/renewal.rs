@@ -40,7 +40,7 @@ pub enum RenewalError {
         root: PathBuf,
     },
     /// A new certificate would not expire later than the old one.
-    #[error("the certificate is already valid as long as its CA, until {end}")]
+    #[error("cannot extend the certificate: it is already valid until its CA expires, on {end}")]
     AuthorityExpires {
         /// Expiry date in RFC 3339.
         end: String,

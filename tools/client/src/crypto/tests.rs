@@ -208,7 +208,7 @@ fn unusable_ca_is_named_in_error() {
         (
             refusal(&|| std::fs::write(&key, pem_block("ENCRYPTED PRIVATE KEY", b"x")).unwrap()),
             &key,
-            "without a pass phrase",
+            "the key is encrypted; decrypt it",
         ),
         (
             refusal(&|| std::fs::write(&key, other_key).unwrap()),

@@ -125,7 +125,7 @@ fn with_tls(member: BftConsenter) -> Consenter {
 
 fn of_quorum(place: String, good: usize, quorum: usize, members: usize) -> Finding {
     let what = format!(
-        "{good} of {members} consenters are reachable with the correct certificate, {quorum} are needed"
+        "{good} of {members} consenters are reachable with the correct certificate; a quorum requires {quorum}"
     );
     if good < quorum {
         return Finding::problem(Code::QuorumLost, place, what);
@@ -149,8 +149,8 @@ impl ConsenterReport {
     fn add_wrong_identity(&mut self, what: &str) {
         self.is_good = false;
         self.findings.retain(|finding| finding.severity != Severity::Ok);
-        let next = "correct its entry (ordain config replace-consenter --identity) or its organisation's MSP. If the channel \
-                    orders nothing: docs/operating/bft.md#wrong-identities";
+        let next = "correct the consenter's entry (ordain config replace-consenter --identity) or its organisation's \
+             MSP. If the channel has stopped ordering, see docs/operating/bft.md#wrong-identities";
         self.findings
             .push(Finding::problem(Code::ConsenterIdentityMismatch, &self.place, what).with_next(next));
     }
@@ -169,13 +169,15 @@ impl ConsenterReport {
 fn key_mismatch_advice(address: &str, can_order: bool) -> String {
     if can_order {
         return format!(
-            "restore the node's old certificate and key and restart it, or put the new certificate into the configs: \
-             ordain config rotate, or for this channel alone ordain config rotate-consenter-cert {address} --tls-cert SHOWN.crt"
+            "restore the node's old certificate and key and restart it, or add the new certificate to the \
+             channel configs: run ordain config rotate or, for this channel only, ordain config \
+             rotate-consenter-cert {address} --tls-cert SHOWN.crt"
         );
     }
     String::from(
-        "first restore the old certificates and keys of a majority of the nodes and restart them: until then no config \
-         update can be ordered. After that, put the new files in place while they run, and run ordain config rotate",
+        "first restore the old certificates and keys on a majority of the nodes and restart them; until \
+         then, no config update can be ordered. Then install the new files while the nodes are running, and \
+         run ordain config rotate",
     )
 }
 
@@ -284,9 +286,8 @@ fn in_config(
             findings.push(Finding::warning(Code::ConsenterCertificateExpiry, place, what).with_next(next));
         } else if end <= now + EXPIRY_TIME {
             let what = format!("its {which} TLS certificate in the config expires soon: {line}");
-            let next = format!(
-                "give the node a newer certificate for the same key (ordain crypto renew), or {rotate}"
-            );
+            let next =
+                format!("install a renewed certificate for the same key (ordain crypto renew), or {rotate}");
             findings.push(Finding::warning(Code::ConsenterCertificateExpiry, place, what).with_next(next));
         }
     }
@@ -298,7 +299,7 @@ fn unreached(place: &str, error: &DialError) -> Finding {
         DialError::Tcp(reason) => Finding::problem(
             Code::ConsenterUnreachable,
             place,
-            format!("cannot be reached from here: {reason}"),
+            format!("unreachable from this host: {reason}"),
         ),
         DialError::Tls(_) => Finding::problem(Code::ConsenterWithoutTls, place, error.to_string()),
     }
@@ -321,11 +322,11 @@ fn other_key(consenter: &Consenter, shown: &Shown) -> Option<String> {
 fn of_shown(place: &str, shown: &Shown, fault: Option<Code>) -> Vec<Finding> {
     let mut problems = Vec::new();
     if let (Err(reason), Some(code)) = (&shown.verdict, fault) {
-        let what = format!("other orderers refuse its TLS certificate: {reason}");
+        let what = format!("other orderers reject the node's TLS certificate: {reason}");
         problems.push(Finding::problem(code, place, what));
     }
     if let Err(reason) = &shown.accepted {
-        let what = format!("the node refuses the client certificate used here: {reason}");
+        let what = format!("the node rejected the client certificate: {reason}");
         problems.push(Finding::problem(Code::ClientCertificateRejected, place, what));
     }
     problems
@@ -352,7 +353,7 @@ mod tests {
         for (good, severity) in [(4, Severity::Ok), (3, Severity::Warning), (2, Severity::Problem)] {
             let finding = of_quorum("channel x".to_owned(), good, bft::quorum(4), 4);
             assert_eq!(finding.severity, severity, "{finding:?}");
-            assert!(finding.what.ends_with("3 are needed"), "{finding:?}");
+            assert!(finding.what.ends_with("a quorum requires 3"), "{finding:?}");
         }
     }
     #[test]

@@ -4,9 +4,9 @@ use serde::Serialize;
 
 use crate::consenters::NEW_VIEW_ADVICE;
 
-pub(super) const CERTIFICATE_RENEWAL: &str = "ordain crypto renew FILE issues a new certificate for the SAME key; run it where the CA's key is. The node \
-     reloads it automatically. A certificate with a new key must be added to the channels before the node \
-     restarts: ordain config rotate";
+pub(super) const CERTIFICATE_RENEWAL: &str = "run ordain crypto renew FILE on the machine that has the CA key to issue a new certificate for the SAME \
+     key. The node reloads it automatically. A certificate with a new key must be added to the channels before \
+     the node restarts: run ordain config rotate";
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident $(=> $advice:expr)?,)*) => {
@@ -45,11 +45,10 @@ codes! {
     /// A certificate or key file has invalid content.
     InvalidCertificateFile => "replace the file with a certificate or key in PEM format; docs/operating/configuration.md explains the keys",
     /// A TLS key does not belong to its certificate.
-    KeyMismatch => "install a matching certificate and key; compare: openssl x509 -in CERT -noout -pubkey, openssl pkey -in \
-         KEY -pubout",
+    KeyMismatch => "install a matching certificate and key; to check, compare the output of openssl x509 -in CERT -noout \
+         -pubkey and openssl pkey -in KEY -pubout",
     /// The keystore has no key for the enrolment certificate.
-    SigningKeyMissing => "put the key that belongs to the certificate into the keystore folder, or the certificate of that key into \
-        signcerts",
+    SigningKeyMissing => "copy the certificate's private key to the keystore folder, or copy the matching certificate to signcerts",
     /// The HSM cannot sign, or its token label is ambiguous.
     HsmFailing => "check the token and General.BCCSP.PKCS11; docs/operating/configuration.md explains the keys",
     /// Other users can read a private key.
@@ -57,10 +56,10 @@ codes! {
     /// A certificate has expired, expires soon or is not valid yet.
     CertificateValidity => CERTIFICATE_RENEWAL,
     /// A server certificate has no subjectAltName.
-    CertificateWithoutNames => "reissue it for the same key, with the names that clients and orderers dial (openssl: subjectAltName = \
-         DNS:..., IP:...)",
+    CertificateWithoutNames => "reissue the certificate for the same key, with the host names that clients and orderers connect to \
+         (openssl: subjectAltName = DNS:..., IP:...)",
     /// A folder cannot be created or written.
-    FolderUnusable => "make it a folder that belongs to the node's user: chown -R USER FOLDER",
+    FolderUnusable => "make sure that the path is a directory owned by the node's user: chown -R USER FOLDER",
     /// A data folder holds the files of another implementation.
     ForeignData => "import the data as the message describes, or use another folder",
     /// A file system has little free space.
@@ -68,7 +67,7 @@ codes! {
     /// The block archive is misconfigured, unreachable or incomplete.
     ArchiveUnusable => "see docs/operating/retention.md",
     /// The host of a listener cannot be resolved.
-    AddressUnresolved => "correct the address, or the name service",
+    AddressUnresolved => "correct the address, or check the DNS configuration",
     /// The node cannot listen on an address.
     CannotListen => "specify an address of this machine (ip addr), and a port that this user may bind (above 1023)",
     /// A process already listens on a port of the node.
@@ -76,22 +75,22 @@ codes! {
     /// The command lacks threads or file descriptors.
     ResourceLimit => "check the limits of this user: ulimit -a",
     /// A node does not respond.
-    NodeUnreachable => "is the process running there? Its log shows why it stopped; orderer doctor on that machine checks \
-         whether it can start. If it is running: are these the addresses of its operations and admin listeners, \
-         and may this client call them (--ca, --client-cert, --client-key)?",
+    NodeUnreachable => "check that the process is running. If it is not, check its log, and run orderer doctor on that machine. \
+         If it is, check the addresses of its operations and admin listeners and this client's TLS options \
+         (--ca, --client-cert, --client-key)",
     /// The channels of a node cannot be listed.
-    AdminUnreachable => "specify the node's admin listener: --admin, or admin (and admin_tls) in the connection file",
+    AdminUnreachable => "specify the node's admin listener: pass --admin, or set admin (and admin_tls) in the connection file",
     /// The operations listener of a node does not respond.
-    OperationsUnreachable => "specify the operations listener of the node: the admin listener has no data on disks, certificates and clocks",
+    OperationsUnreachable => "specify the node's operations listener: the admin listener does not report disk, certificate or clock status",
     /// Clocks differ.
-    ClockSkew => "check the time service on both: timedatectl, chronyc tracking",
+    ClockSkew => "check time synchronisation on both hosts: timedatectl, chronyc tracking",
     /// Nodes run different versions.
     VersionSkew => "finish the upgrade, one node at a time",
     /// No node has the channel.
     ChannelMissing,
     /// Several nodes order the same solo channel.
-    SoloOnSeveralNodes => "keep the channel on one node. On the others save its blocks (orderer ledger export) and remove it \
-         (ordain channel remove). For several nodes, run ordain config migrate-to-raft afterwards",
+    SoloOnSeveralNodes => "keep the channel on one node. On the other nodes, export its blocks (orderer ledger export) and remove \
+         it (ordain channel remove). To use multiple nodes, run ordain config migrate-to-raft afterwards",
     /// No node serves the channel from block 0.
     HistoryIncomplete,
     /// The config of a channel cannot be fetched or read.
@@ -102,21 +101,21 @@ codes! {
     /// A policy names an MSP that the channel does not have.
     UnknownOrganisation,
     /// The envelope size limit is too small for a config update.
-    SizeLimitTooLow => "ordain config set-batch --absolute-bytes. If that update is rejected as too large, the config can never \
-         change again: create a new channel",
+    SizeLimitTooLow => "raise the limit with ordain config set-batch --absolute-bytes. If that update is rejected as too large, \
+         the config can no longer be changed, and you must create a new channel",
     /// A BFT view change may exceed the message size limit.
     NewViewTooLarge => NEW_VIEW_ADVICE,
     /// Too few consenters are reachable.
     QuorumLost => "repair enough of the consenters above to restore the quorum",
     /// One more failure stops the channel.
-    QuorumAtRisk => "if one more fails, the channel stops: repair the unavailable consenters first",
+    QuorumAtRisk => "one more failure will halt the channel; repair the unavailable consenters first",
     /// A consenter has an invalid address or TLS certificate in the config.
     InvalidConsenter,
     /// A consenter's TLS certificate in the config has expired or expires soon.
     ConsenterCertificateExpiry,
     /// A consenter does not accept connections.
-    ConsenterUnreachable => "is the orderer running there (its log shows why it stopped)? Is it listening on that port, and is the \
-         port open in the firewall?",
+    ConsenterUnreachable => "check that the orderer is running (if not, check its log), that it is listening on that port, and that \
+         the port is open in the firewall",
     /// A consenter's address does not serve TLS.
     ConsenterWithoutTls => "the address must be the node's TLS listener for other orderers: General.ListenPort with \
          General.TLS.Enabled, or General.Cluster.ListenPort",
@@ -133,7 +132,7 @@ codes! {
     ClientCertificateRejected => "use a certificate issued by a CA of the channel's orderer organisations, and check that the node's \
          General.Cluster.RootCAs still lists those CAs",
     /// A consenter presents an expired TLS certificate.
-    ServerCertificateExpired => "give the node a newer certificate for the SAME key, and send it SIGHUP: no config update is needed",
+    ServerCertificateExpired => "install a renewed certificate for the SAME key and send SIGHUP to the node; no config update is needed",
     /// A consenter's TLS certificate is not valid for its host.
     ServerCertificateWrongHost => "issue the node a certificate with that host among its names (SAN), or change its host in the config: \
          ordain config replace-consenter",
@@ -142,7 +141,7 @@ codes! {
     /// A consenter's TLS certificate is invalid for another reason.
     ServerCertificateInvalid => "issue the node a new TLS certificate for the same key, usable for servers and clients, and send it SIGHUP",
     /// A setting of the agent is suspicious or invalid.
-    AgentSetting => "docs/services/settings.md explains each key",
+    AgentSetting => "see docs/services/settings.md for a description of each key",
     /// The agent's account key cannot be read.
     AccountKeyUnusable,
     /// The agent's connection file is invalid or incomplete.
@@ -154,15 +153,15 @@ codes! {
     /// The orderers have pruned blocks that the agent needs.
     BlocksPruned,
     /// A guard or partner does not accept connections.
-    PeerUnreachable => "is that agent running (Channel.ListenAddress), and does each agent trust the other's CA \
-         (Channel.TLS.RootCAs)? A running agent also trusts the channel's CAs, which this check does not use",
+    PeerUnreachable => "check that the remote agent is running (Channel.ListenAddress) and that each agent trusts the other's \
+         CA (Channel.TLS.RootCAs). A running agent also trusts the channel's CAs, which this check does not use",
     /// The agent does not respond.
-    AgentUnreachable => "start it with ordain-agent, and check its log",
+    AgentUnreachable => "start the agent with ordain-agent, and check its log",
     /// The running agent reports a warning or problem in its status.
     AgentStatus,
     /// An organisation given with `--leaving` is not a voter.
-    UnknownVoter => "ordain-agent resolutions voters lists the voters",
+    UnknownVoter => "run ordain-agent resolutions voters to list the voters",
     /// Without the leaving voters, escrow contracts cannot pay out.
-    EscrowAtRisk => "remove them from the voters first, and keep them in the channel with their agents running until \
-         ordain-agent escrow show ASSET no longer shows any list",
+    EscrowAtRisk => "remove these organisations from the voters first, and keep them in the channel with their agents \
+         running until ordain-agent escrow show ASSET no longer shows any list",
 }

@@ -115,7 +115,7 @@ async fn shake_hands(
     let shaking = TlsConnection::open(Arc::new(config), name, tcp);
     let shaken = match tokio::time::timeout(STEP_TIMEOUT, shaking).await {
         Ok(shaken) => shaken.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no handshake within {STEP_TIMEOUT:?}")),
+        Err(_) => Err(format!("timed out after {STEP_TIMEOUT:?}")),
     };
     match witness.0.lock().take() {
         Some(seen) => Ok((seen, shaken)),

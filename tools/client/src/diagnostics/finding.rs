@@ -148,10 +148,10 @@ impl Diagnosis {
             text.extend(finding.next.as_ref().map(|next| format!("   next: {next}\n")));
         }
         if self.is_well() {
-            return text + "\nnothing wrong was found\n";
+            return text + "\nno problems found\n";
         }
         let (problems, warnings) = (self.counted(Severity::Problem), self.counted(Severity::Warning));
-        format!("{text}\n{problems}, {warnings}; begin with the first\n")
+        format!("{text}\n{problems}, {warnings}; fix them in the order shown\n")
     }
 }
 
@@ -182,7 +182,7 @@ warning  n1: the disk is low
    next: free some space
 ok       clocks: agree
 
-1 problem, 1 warning; begin with the first
+1 problem, 1 warning; fix them in the order shown
 "
         );
     }
@@ -212,7 +212,7 @@ ok       clocks: agree
         assert!(diagnosis.is_well());
         assert_eq!(
             diagnosis.text(false),
-            "ok       clocks: agree\n\nnothing wrong was found\n"
+            "ok       clocks: agree\n\nno problems found\n"
         );
     }
 }

@@ -29,11 +29,11 @@ fn of_channel(name: &str, nodes: &[Retention]) -> Option<Finding> {
         return None;
     }
     let what = match nodes.iter().map(Retention::serves_from).min()? {
-        0 => "each of these nodes is set to prune it without an archive".to_owned(),
-        first => format!("none of these nodes serves its blocks before {first}"),
+        0 => "all of these nodes are configured to prune the channel without an archive".to_owned(),
+        first => format!("none of these nodes serves blocks before block {first}"),
     };
     let next = if nodes.iter().any(|node| node.archived_from.is_some()) {
-        "restore the missing objects in an archive: docs/operating/retention.md#when-the-archive-fails"
+        "restore the missing archive objects; see docs/operating/retention.md#when-the-archive-fails"
     } else {
         "set FileLedger.Archive before blocks are pruned, or keep one node without FileLedger.Retain: docs/operating/retention.md"
     };
@@ -41,7 +41,7 @@ fn of_channel(name: &str, nodes: &[Retention]) -> Option<Finding> {
         Finding::warning(
             Code::HistoryIncomplete,
             format!("channel {name}"),
-            format!("{what}; new peers, Fabric's orderers, agents and ordain backup read it from block 0 on"),
+            format!("{what}; new peers, Fabric's orderers, agents and ordain backup need all blocks starting from block 0"),
         )
         .with_next(next),
     )
@@ -65,7 +65,11 @@ mod tests {
         let what = |nodes: &[Retention]| of_channel("ch", nodes).map(|finding| finding.what);
         assert_eq!(what(&[pruning(50, None), Retention::default()]), None);
         assert_eq!(what(&[pruning(50, Some(0))]), None);
-        assert!(what(&[pruning(0, None)]).unwrap().contains("is set to prune"));
+        assert!(
+            what(&[pruning(0, None)])
+                .unwrap()
+                .contains("are configured to prune")
+        );
         let late = what(&[pruning(50, None), pruning(60, Some(20))]).unwrap();
         assert!(late.contains("blocks before 20"), "{late}");
     }

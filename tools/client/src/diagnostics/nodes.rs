@@ -38,8 +38,8 @@ fn of_node(node: &NodeStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     if node.state == ALIVE {
         let what = match &node.error {
-            Some(error) => format!("the node is alive, but its channels are not known: {error}"),
-            None => "the node is alive, but its channels are not known: no admin listener is given for it"
+            Some(error) => format!("the node is alive, but its channels cannot be listed: {error}"),
+            None => "the node is alive, but its channels cannot be listed: no admin listener is specified"
                 .to_owned(),
         };
         findings.push(Finding::warning(Code::AdminUnreachable, &place, what));
@@ -113,36 +113,39 @@ pub fn of_reason(place: &str, reason: &Reason) -> Finding {
 fn next_step(code: &str) -> &'static str {
     match code {
         "starting" => "wait until the node has opened its channels; the log shows the progress",
-        "stopping" => "start the node again if it was not meant to stop",
+        "stopping" => "restart the node if the shutdown was unintended",
         "disk_full" | "disk_low" => {
             "free some space or enlarge the file system: the node then resumes automatically. For files that \
              may be deleted, see docs/operating/operations.md"
         }
-        "disk_hangs" => "check the disk (dmesg, iostat): a restart of the node does not help",
+        "disk_hangs" => "check the disk (dmesg, iostat); restarting the node will not help",
         "certificate_expired" | "certificate_expires" => CERTIFICATE_RENEWAL,
-        "unreadable" => "restore the file or its mode before the next start",
+        "unreadable" => "restore the file or its permissions before restarting the node",
         "quarantined" => {
-            "the other channels are not affected. Fix the cause, then restart the node. If its blocks are \
-             damaged and other nodes have them: ordain channel remove, then ordain channel join, both with -c and --admin of \
-             this node"
+            "the other channels are not affected. Fix the cause, then restart the node. If the channel's \
+             blocks are corrupt and other nodes have copies, run ordain channel remove and then ordain \
+             channel join, passing -c and this node's --admin address to both"
         }
         "damaged_block" => {
-            "wait if other nodes of the channel run: the node fetches the block from them. If none has it: \
-             docs/operating/recover.md#damaged-blocks"
+            "if other nodes in the channel are running, wait for this node to fetch the block from them. If \
+             no node has the block, see docs/operating/recover.md#damaged-blocks"
         }
         "retention_stalled" => "docs/operating/retention.md#when-the-archive-fails",
         "removing" => "if the removal does not finish, run ordain channel remove again to resume it",
         "onboarding" => {
-            "wait. If the height does not grow: can this node reach the orderer endpoints of the channel?"
+            "wait for the node to catch up. If the height does not increase, check that this node can reach \
+             the channel's orderer endpoints"
         }
-        "behind" => "can this node reach the orderer endpoints of the channel? Do they still serve it?",
+        "behind" => {
+            "check that this node can reach the channel's orderer endpoints and that they still serve the channel"
+        }
         "two_histories" => {
             "find out which node was restored to an older disk state, decide which history to keep, and \
-             rebuild the nodes that have the other one: docs/operating/recover.md"
+             rebuild the nodes that diverge from it; see docs/operating/recover.md"
         }
         "channel_missing" => {
-            "if the node never joined the channel, run ordain channel join, with -c and --admin of this \
-             node. If the node's data was lost, do the same for a BFT channel; for a Raft channel, see \
+            "if the node never joined the channel, run ordain channel join with -c and this node's --admin \
+             address. If the node's data was lost, do the same for a BFT channel; for a Raft channel, see \
              docs/operating/recover.md#a-lost-disk"
         }
         "not_taking_part" => {
@@ -150,9 +153,9 @@ fn next_step(code: &str) -> &'static str {
              ordain config add-consenter HOST:PORT --tls-cert FILE (docs/operating/recover.md#a-lost-raft-log)"
         }
         "no_leader" | "no_quorum" => {
-            "start members until a quorum can reach each other; ordain doctor names those that cannot be reached"
+            "start enough members to form a quorum; run ordain doctor to list the unreachable members"
         }
-        "member_missing" => "find out why that member does not respond before another one fails",
+        "member_missing" => "investigate the unresponsive member before another member fails",
         _ => "check the node's log",
     }
 }
@@ -177,7 +180,8 @@ fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
                 ours / 1000
             );
             return Some(
-                Finding::warning(Code::ClockSkew, "clocks", what).with_next("check its time service"),
+                Finding::warning(Code::ClockSkew, "clocks", what)
+                    .with_next("check time synchronisation on this machine"),
             );
         }
         return Some(Finding::ok(

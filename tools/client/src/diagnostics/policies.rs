@@ -14,11 +14,12 @@ pub fn findings(config: &Bundle) -> Vec<Finding> {
     let unknown = config.policies().unknown_msp_ids().into_iter();
     let found = unknown.map(|(path, msp_id)| {
         let place = format!("policy {path} of {}", config.channel_id());
-        let what = format!("the policy names {msp_id}, but the channel has no organisation with this MSP id");
+        let what =
+            format!("the policy references {msp_id}, but the channel has no organisation with this MSP id");
         let next = format!(
-            "ordain config set-policy {path} RULE. If that update can no longer be signed, first add an \
+            "run ordain config set-policy {path} RULE. If that update can no longer be signed, first add an \
              organisation with the id {msp_id}, whose administrator can sign it; any organisation added with \
-             that id gains this power"
+             that id gains this permission"
         );
         Finding::warning(Code::UnknownOrganisation, place, what).with_next(next)
     });
@@ -38,7 +39,7 @@ fn of_size_limit(config: &Bundle) -> Option<Finding> {
     );
     (limit < needed).then(|| {
         let what = format!(
-            "the channel accepts envelopes of {limit} bytes at most, but a config update needs about {needed}"
+            "the channel limits envelopes to {limit} bytes, but a config update needs about {needed} bytes"
         );
         Finding::warning(
             Code::SizeLimitTooLow,
@@ -70,6 +71,9 @@ mod tests {
         let found = findings(&Bundle::new(config.channel_id().clone(), edited).unwrap());
         assert_eq!(found.len(), 1);
         assert!(found[0].place.starts_with("policy /Channel/Application/Writers"));
-        assert!(found[0].what.contains("the policy names Org1Msp"), "{found:?}");
+        assert!(
+            found[0].what.contains("the policy references Org1Msp"),
+            "{found:?}"
+        );
     }
 }

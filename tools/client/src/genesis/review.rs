@@ -52,7 +52,7 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
             for (policy, msp_id) in config.policies().unknown_msp_ids() {
                 review.add_warning(
                     policy,
-                    format!("the policy names {msp_id}, but no organisation has this MSP id"),
+                    format!("the policy references {msp_id}, but no organisation has this MSP id"),
                 );
             }
             for unreadable in unreadable::all(&config) {
@@ -108,7 +108,7 @@ impl Review {
             .iter()
             .flat_map(|(about, names)| names.iter().map(move |name| (about, name)))
         {
-            self.add_warning(about, format!("{name} is not a capability of this level"));
+            self.add_warning(about, format!("{name} is not a known capability at this level"));
         }
     }
 
@@ -163,8 +163,9 @@ impl Review {
     fn bft_identity(&mut self, member: &Consenter) {
         if Certificate::from_pem(&member.identity).is_ok_and(|certificate| certificate.uses_ed25519()) {
             let about = format!("consenter {}", host_port(&member.host, member.port));
-            let what = "no orderer can join a BFT channel with its Ed25519 identity; make another: ordain crypto --key p256, \
-                        or without PublicKeyAlgorithm: ed25519 in crypto-config.yaml";
+            let what = "an orderer with an Ed25519 identity cannot join a BFT channel; generate a new identity with \
+                 ordain crypto --key p256, or remove PublicKeyAlgorithm: ed25519 from crypto-config.yaml and \
+                 regenerate it";
             self.add_warning(&about, what);
         }
     }
@@ -180,8 +181,7 @@ impl Review {
                 Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.add_warning(
                     &format!("no orderer can join the channel with this block: {about}"),
                     format!(
-                        "{error}. The certificate of its TLS CA should be in the folder tlscacerts of the \
-                         organisation's MSP"
+                        "{error}. Add the TLS CA certificate to the tlscacerts folder of the organisation's MSP"
                     ),
                 ),
                 problem => self.add_warning(&about, problem),
@@ -222,7 +222,7 @@ impl Review {
         if ids.first() == Some(&0) {
             self.add_warning(
                 "consenters",
-                "a consenter without ID, or with ID 0, cannot participate",
+                "a consenter with a missing or zero ID cannot participate",
             );
         }
         let twice = ids.windows(2).find(|pair| pair[0] == pair[1]);
@@ -239,7 +239,7 @@ impl Review {
         if !missing.is_empty() {
             let missing = missing.join(", ");
             let all_or_none =
-                "partial options are not completed with defaults, and no orderer can join without";
+                "defaults are not applied when only some options are set, and no orderer can join without";
             self.add_warning("SmartBFT", format!("{all_or_none} {missing}"));
         }
         if !(0..=2).contains(&options.leader_rotation) {
@@ -283,7 +283,7 @@ impl Review {
         let is_ip = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         if !is_ip && host.contains([':', '/']) {
             let what = format!(
-                "{host:?} is not a valid host; write only the name or IP address, without scheme and port"
+                "{host:?} is not a valid host; specify only the host name or IP address, without a scheme or port"
             );
             self.add_warning(about, what);
         }

@@ -290,7 +290,7 @@ fn mistakes_that_prevent_joining_produce_warnings() {
         (
             |p| p.capabilities = Some(["V3_0".to_owned(), "V9_9".to_owned()].into()),
             &[
-                "/Channel/Capabilities: V9_9 is not a capability",
+                "/Channel/Capabilities: V9_9 is not a known capability",
                 "no orderer can join",
             ],
         ),
@@ -352,7 +352,7 @@ fn mistakes_that_prevent_joining_produce_warnings() {
                 };
             },
             &[
-                "with ID 0",
+                "missing or zero ID",
                 "duplicate consenter ID 3",
                 "SmartBFT: ",
                 "CollectTimeout",
@@ -381,7 +381,7 @@ fn policy_naming_unknown_organisation_warns() {
     });
     assert_eq!(
         warnings,
-        ["/Channel/Orderer/Admins: the policy names OrdererMsp, but no organisation has this MSP id"]
+        ["/Channel/Orderer/Admins: the policy references OrdererMsp, but no organisation has this MSP id"]
     );
 }
 

@@ -154,7 +154,7 @@ struct Follower {
 enum FollowError {
     #[error("{}", .0.iter().map(|(_, error)| error.to_string()).collect::<Vec<_>>().join("; "))]
     Read(ReadErrors),
-    #[error("block {number} does not verify: {source}")]
+    #[error("block {number} failed verification: {source}")]
     Verify {
         number: BlockNumber,
         source: VerifyError,
@@ -209,11 +209,11 @@ impl Follower {
         let tip = match tokio::time::timeout(timeout, newest(&self.orderers)).await {
             Ok(Ok(tip)) => tip,
             Ok(Err(error)) => return Some(error.to_string()),
-            Err(_) => return Some(format!("cannot get the newest block within {timeout:?}")),
+            Err(_) => return Some(format!("timed out after {timeout:?} fetching the newest block")),
         };
         match self.wait(timeout, move |_, seen| reached(seen, tip)).await {
             WaitOutcome::Done => None,
-            WaitOutcome::Idle => Some(format!("no further block within {timeout:?}")),
+            WaitOutcome::Idle => Some(format!("timed out after {timeout:?} waiting for the next block")),
             WaitOutcome::Ended(error) => Some(error),
         }
     }

@@ -62,7 +62,7 @@ pub enum LoadError {
     Empty,
     /// The envelopes do not fit into memory.
     #[error(
-        "pre-signing {envelopes} envelopes needs {} MiB of memory; {} MiB are allowed",
+        "pre-signing {envelopes} envelopes needs {} MiB of memory, but the limit is {} MiB",
         bytes.div_ceil(1 << 20),
         bytes_max >> 20
     )]
@@ -86,7 +86,7 @@ pub enum LoadError {
         source: DeliverError,
     },
     /// A block did not arrive.
-    #[error("block {tip} did not arrive")]
+    #[error("block {tip} was not received")]
     NotReached {
         /// Number of the block.
         tip: BlockNumber,

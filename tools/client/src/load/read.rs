@@ -42,7 +42,7 @@ pub enum ReadError {
         source: DeliverError,
     },
     /// A block is invalid.
-    #[error("block {number} of channel {channel} does not verify: {source}")]
+    #[error("block {number} of channel {channel} failed verification: {source}")]
     Verify {
         /// Name of the channel.
         channel: String,

@@ -245,7 +245,7 @@ impl LoadReport {
             },
         )?;
         let streams = if self.one_by_one {
-            format!("a stream for each envelope, {} connections", self.streams)
+            format!("one stream per envelope, {} connections", self.streams)
         } else {
             format!("{} streams", self.streams)
         };
@@ -272,7 +272,7 @@ impl fmt::Display for LoadReport {
                 "node            {each:.1} us of CPU time per envelope ({all:.2} s)"
             )?;
         }
-        let since = self.rate.map_or("", |_| " after it was due");
+        let since = self.rate.map_or("", |_| " from the scheduled send time");
         for (name, latency) in [
             ("delivered", self.delivery),
             ("acknowledged", self.acknowledgement),

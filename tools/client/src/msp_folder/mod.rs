@@ -89,7 +89,7 @@ fn pem_files(folder: &Path, warnings: &mut Vec<String>) -> Result<Vec<Bytes>, Ms
         if pem::parse(&content).is_ok() {
             found.push(content);
         } else {
-            warnings.push(format!("{} contains no PEM block and is skipped", path.display()));
+            warnings.push(format!("skipping {}: no PEM block found", path.display()));
         }
     }
     Ok(found)

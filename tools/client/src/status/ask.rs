@@ -12,11 +12,10 @@ use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus, IDEN
 /// Time limit for all requests to a node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(8);
 
-const NO_LISTENER: &str = "neither an operations listener nor an admin listener is given for this node";
-const NO_OPERATIONS: &str =
-    "no operations listener is given for this node, so its version, disks and certificates are not known";
-const NO_READYZ: &str =
-    "the node has no /readyz (like Fabric's orderers), so its disks and certificates are not known";
+const NO_LISTENER: &str = "no operations or admin listener is specified for this node";
+const NO_OPERATIONS: &str = "no operations listener is specified for this node, so its version, disk and certificate status are unavailable";
+const NO_READYZ: &str = "the node has no /readyz endpoint (Fabric orderers do not provide one), so its disk and certificate \
+     status are unavailable";
 
 pub(super) async fn query_node(node: &NodeAccess) -> NodeStatus {
     let asked = tokio::time::timeout(NODE_TIMEOUT, ask(node)).await;

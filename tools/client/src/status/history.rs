@@ -113,9 +113,9 @@ async fn difference(channel: &ChannelId, highest: Holder<'_>, other: Holder<'_>)
     let (one, other) = (&highest.access.name, &other.access.name);
     Some(match first {
         Some(number) => format!(
-            "the channel has two histories: block {number} is the first one that is not the same on {one} and {other}"
+            "the channel has two histories: block {number} is the first block that differs between {one} and {other}"
         ),
-        None => format!("the channel has two histories: block {newest} is not the same on {one} and {other}"),
+        None => format!("the channel has two histories: block {newest} differs between {one} and {other}"),
     })
 }
 

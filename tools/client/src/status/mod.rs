@@ -229,7 +229,7 @@ fn add_missing_channels(nodes: &mut [NodeStatus]) {
         if let Some(node) = nodes.iter_mut().find(lacks_it) {
             node.reasons.push(Reason {
                 code: "channel_missing".to_owned(),
-                message: format!("it is a consenter of {channel}, but does not have that channel"),
+                message: format!("the node is a consenter of {channel}, but has not joined that channel"),
                 blocking: true,
             });
             NOT_READY.clone_into(&mut node.state);

@@ -124,7 +124,7 @@ fn missing_channel_is_problem_only_for_consenters() {
     assert_eq!(found, [READY, NOT_READY, READY]);
     assert_eq!(
         status.nodes[1].reasons[0].message,
-        "it is a consenter of x, but does not have that channel"
+        "the node is a consenter of x, but has not joined that channel"
     );
 }
 
@@ -274,7 +274,7 @@ async fn fork_is_reported_with_first_differing_block() {
         for node in &status.nodes {
             let reasons = &node.channels[0].said.reasons;
             assert_eq!(reasons.len(), usize::from(differs), "{reasons:?}");
-            let expected = "block 11 is the first one that is not the same on n1 and n2";
+            let expected = "block 11 is the first block that differs between n1 and n2";
             assert!(
                 reasons.iter().all(|reason| reason.message.ends_with(expected)),
                 "{reasons:?}"
@@ -349,7 +349,7 @@ async fn missing_operations_listener_adds_note() {
     let status = cluster_status(&[access(None, Some(admin))]).await;
     let note = status.nodes[0].note.as_deref().unwrap();
     assert!(
-        note.contains("version, disks and certificates are not known"),
+        note.contains("version, disk and certificate status are unavailable"),
         "{note}"
     );
     assert_eq!(status.verdict, Verdict::Well);

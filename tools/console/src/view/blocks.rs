@@ -109,7 +109,7 @@ async fn select(
 }
 
 fn unusable(error: &IndexError) -> Refusal {
-    let next = "blocks can still be found by their number";
+    let next = "you can still look up blocks by number";
     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string(), next)
 }
 
@@ -169,7 +169,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
         }
         (Lookup::Ambiguous, ..) => Refusal::new(
             StatusCode::CONFLICT,
-            format!("several ids start with {text}"),
+            format!("multiple ids start with {text}"),
             "enter more digits",
         ),
         (_, Some(number), _) => Refusal::not_found(
@@ -188,7 +188,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
             ),
         ),
         (.., Ok(_)) => Refusal::not_found(
-            format!("this id is not in blocks {} to {newest}", live.index.from),
+            format!("id not found in blocks {} to {newest}", live.index.from),
             "check the id and the channel",
         ),
     })

@@ -244,8 +244,8 @@ fn missing_listeners(nodes: &[NodeAccess], service: DeliverService) -> Vec<Strin
     let missing = nodes.iter().filter_map(|node| match (&node.operations, &node.admin) {
         (Some(_), _) => None,
         (None, Some(_)) => Some(format!(
-            "{}: no operations listener is configured, so disks, certificates and clock are unknown. Add \"operations\" \
-             to the connection file.",
+            "{}: no operations listener is configured, so disk, certificate and clock status is unavailable. \
+             Add \"operations\" to the connection file.",
             node.name
         )),
         (None, None) => Some(format!(

@@ -181,7 +181,7 @@ fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
         Check::passes(format!("Signed by {subject} of {msp_id}."))
     } else {
         Check::fails(format!(
-            "The signature does not match the named creator, {subject} of {msp_id}."
+            "The signature does not match the claimed creator, {subject} of {msp_id}."
         ))
     })
 }

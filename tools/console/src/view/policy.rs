@@ -112,7 +112,7 @@ impl Need {
                         Self::group(needed, open.iter().map(|one| Self::principal(one)).collect())
                     }
                     None if signed.is_empty() => Self::Rule(rule.clone()),
-                    None => Self::Rule(format!("further signers of {rule}")),
+                    None => Self::Rule(format!("additional signers for {rule}")),
                 }
             }
             Asks::SubPolicies { needed: None, .. } => Self::Rule("an invalid rule".to_owned()),

@@ -87,7 +87,7 @@ mych     n1:7050  ready      leader     12      0    3     2 of 3
 mych     n2:7050  not ready  consenter  10      2    3     ? of 3
 
 not ready mych at n2:7050: an election is under way (no_leader)
-   next: start members until a quorum can reach each other; ordain doctor names those that cannot be reached
+   next: start enough members to form a quorum; run ordain doctor to list the unreachable members
 unreachable n3:7050: connection refused
 
 not all reachable: 1 of 3 nodes ready
@@ -114,7 +114,7 @@ fn missing_member_is_one_warning_and_degrades_status() {
     let text = show(&status, "", false);
     let end = "
 warning mych at n1:7050, n2:7050: n3:7050 (member 3) does not answer the leader (member_missing)
-   next: find out why that member does not respond before another one fails
+   next: investigate the unresponsive member before another member fails
 
 degraded: 2 of 2 nodes ready, 1 warning
 ";

@@ -237,7 +237,7 @@ async fn oversized_logging_spec_is_refused_with_the_limit() {
     let reply = fixture.router.oneshot(request).await.unwrap();
     assert_eq!(reply.status(), 400);
     let body = reply.into_body().collect().await.unwrap().to_bytes();
-    assert!(String::from_utf8_lossy(&body).contains("at most 65536 bytes"));
+    assert!(String::from_utf8_lossy(&body).contains("limit is 65536 bytes"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -145,12 +145,12 @@ async fn protocol_mismatch_is_reported() {
     let http = Acceptor::for_http(Some(&files.settings(false, &[])), LIMIT).expect("good files");
     let messages = handshake_errors(&http, &caller(&ours.pem(), None), "localhost").await;
     assert!(
-        messages.0.starts_with("the server uses another protocol"),
+        messages.0.starts_with("the server uses a different protocol"),
         "{}",
         messages.0
     );
     assert!(
-        messages.1.starts_with("the client uses another protocol"),
+        messages.1.starts_with("the client uses a different protocol"),
         "{}",
         messages.1
     );

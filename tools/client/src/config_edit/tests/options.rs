@@ -106,7 +106,7 @@ fn unknown_option_or_invalid_value_is_rejected() {
         (
             bft(),
             ("leader_hartbeat_count", "9"),
-            "the options are collect_timeout, decisions_per_leader,",
+            "valid options: collect_timeout, decisions_per_leader,",
         ),
         (bft(), ("collect_timeout", "3"), "CollectTimeout"),
         (bft(), ("request_pool_size", "many"), "request_pool_size"),

@@ -38,9 +38,9 @@ impl<'a> Converter<'a> {
     pub(super) fn profile(&mut self, section: &Profile) -> Result<genesis::Profile, Fault> {
         let Some(orderer) = &section.orderer else {
             return Err(section.at.wrong(
-                "a genesis block needs the section Orderer. Without it, this is a profile for the channel \
-                 creation transactions of the former system channel: add the section, with the orderer \
-                 organisations",
+                "a genesis block requires an Orderer section. Profiles without one were used for channel \
+                 creation transactions on the system channel, which is no longer supported; add an Orderer \
+                 section that lists the orderer organisations",
             ));
         };
         Ok(genesis::Profile {
@@ -122,7 +122,7 @@ impl<'a> Converter<'a> {
             "idemix" => true,
             other => {
                 return Err(kind.at.wrong(format!(
-                    "unknown MSP type {other:?}: leave it out, or write bccsp or idemix"
+                    "unknown MSP type {other:?}: expected bccsp (the default) or idemix"
                 )));
             }
         };

@@ -39,7 +39,7 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
                 section
                     .at
                     .key("EtcdRaft")
-                    .wrong("etcdraft needs at least one entry in Consenters")
+                    .wrong("etcdraft requires at least one entry in Consenters")
             };
             let raft = raft.ok_or_else(missing)?;
             raft.consenters.iter().try_for_each(check_raft_member)?;
@@ -59,11 +59,11 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
             Ok(Kind::Bft(members))
         }
         KAFKA => Err(section.kind.at.wrong(
-            "Kafka ordering is no longer supported: write etcdraft and list the orderers in EtcdRaft.Consenters, or \
-             write solo for a single orderer",
+            "Kafka ordering is no longer supported: use etcdraft and list the orderers in \
+             EtcdRaft.Consenters, or use solo for a single orderer",
         )),
         other => Err(section.kind.at.wrong(format!(
-            "unknown orderer type {other:?}: it should be solo, etcdraft or BFT"
+            "unknown orderer type {other:?}: expected solo, etcdraft or BFT"
         ))),
     }
 }

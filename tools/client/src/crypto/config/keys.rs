@@ -83,7 +83,7 @@ impl Section {
                 section.check(&value, warnings)?;
             } else if !self.keys.contains(&key) {
                 let meant = self.meant(key);
-                let meant = meant.unwrap_or_else(|| format!("the keys here are {}", self.keys.join(", ")));
+                let meant = meant.unwrap_or_else(|| format!("expected one of {}", self.keys.join(", ")));
                 warnings.push(warning(cursor, key, &value, &meant));
             }
         }
@@ -140,7 +140,7 @@ mod tests {
                 "c.yaml:4: PeerOrgs[0].Count: this key has no effect; it belongs in Template or Users",
                 "c.yaml:6: PeerOrgs[0].Specs[0].hostname: this key has no effect; did you mean Hostname?",
                 "c.yaml:7: PeerOrgs[0].Templates: this key has no effect; did you mean Template?",
-                "c.yaml:9: PeerOrgs[0].Users.Number: this key has no effect; the keys here are Count, \
+                "c.yaml:9: PeerOrgs[0].Users.Number: this key has no effect; expected one of Count, \
                  PublicKeyAlgorithm",
                 "c.yaml:10: OrderersOrgs: this key has no effect; did you mean OrdererOrgs?",
             ]

@@ -155,7 +155,7 @@ fn key(algorithm: Option<&Cursor<'_>>, whose: &str) -> Result<KeyType, YamlError
         "" | "ecdsa" => Ok(KeyType::P256),
         "ed25519" => Ok(KeyType::Ed25519),
         other => Err(cursor.wrong(format!(
-            "{whose} cannot have keys of type {other:?}; use ecdsa or ed25519, in lower case"
+            "unsupported key type {other:?} for {whose}; use ecdsa or ed25519 (lowercase)"
         ))),
     }
 }
@@ -167,7 +167,7 @@ fn count(cursor: &Cursor<'_>) -> Result<i64, YamlError> {
     };
     let number = values::integer(&count)?;
     if number > COUNT_MAX {
-        return Err(count.wrong(format!("{number} is more than {COUNT_MAX}")));
+        return Err(count.wrong(format!("{number} exceeds the maximum of {COUNT_MAX}")));
     }
     Ok(number.max(0))
 }

@@ -26,7 +26,7 @@ fn value<'a>(action: &str, variables: &[(&str, &'a str)]) -> Result<&'a str, Str
             .map(|(name, _)| format!("{{{{.{name}}}}}"))
             .collect();
         format!(
-            "unknown variable {{{{{action}}}}}; the variables are {}",
+            "unknown variable {{{{{action}}}}}; available variables: {}",
             known.join(", ")
         )
     })
@@ -54,7 +54,7 @@ mod tests {
     fn unknown_template_action_is_rejected() {
         assert_eq!(
             expand("x{{.Foo}}", VARIABLES).unwrap_err(),
-            "unknown variable {{.Foo}}; the variables are {{.Hostname}}, {{.Domain}}"
+            "unknown variable {{.Foo}}; available variables: {{.Hostname}}, {{.Domain}}"
         );
         for template in [
             "{{Hostname}}",

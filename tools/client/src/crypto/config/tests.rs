@@ -138,18 +138,18 @@ fn errors_name_line_key_and_valid_values() {
         ),
         (
             "Template: {Count: 1, Hostname: '{{.Foo}}'}",
-            "c.yaml:3: PeerOrgs[0].Template.Hostname: unknown variable {{.Foo}}; the variables are {{.Prefix}}, {{.Index}}, \
+            "c.yaml:3: PeerOrgs[0].Template.Hostname: unknown variable {{.Foo}}; available variables: {{.Prefix}}, {{.Index}}, \
              {{.Domain}}",
         ),
         (
             "Specs: [{Hostname: a, SANS: [b, '{{.Index}}']}]",
-            "c.yaml:3: PeerOrgs[0].Specs[0].SANS[1]: unknown variable {{.Index}}; the variables are {{.Hostname}}, {{.Domain}}, \
+            "c.yaml:3: PeerOrgs[0].Specs[0].SANS[1]: unknown variable {{.Index}}; available variables: {{.Hostname}}, {{.Domain}}, \
              {{.CommonName}}",
         ),
         (
             "CA: {PublicKeyAlgorithm: rsa}",
-            "c.yaml:3: PeerOrgs[0].CA.PublicKeyAlgorithm: the CAs of d.test cannot have keys of type \"rsa\"; \
-             use ecdsa or ed25519, in lower case",
+            "c.yaml:3: PeerOrgs[0].CA.PublicKeyAlgorithm: unsupported key type \"rsa\" for the CAs of d.test; \
+             use ecdsa or ed25519 (lowercase)",
         ),
         (
             "Specs: [~]",
@@ -157,7 +157,7 @@ fn errors_name_line_key_and_valid_values() {
         ),
         (
             "Specs: {Hostname: a}",
-            "c.yaml:3: PeerOrgs[0].Specs: should be a list, not a map of keys: put a dash before its first key",
+            "c.yaml:3: PeerOrgs[0].Specs: should be a list, not a map: add a dash before the first key",
         ),
         (
             "Users: {Count: '1'}",
@@ -165,7 +165,7 @@ fn errors_name_line_key_and_valid_values() {
         ),
         (
             "Users: {Count: 100001}",
-            "c.yaml:3: PeerOrgs[0].Users.Count: 100001 is more than 100000",
+            "c.yaml:3: PeerOrgs[0].Users.Count: 100001 exceeds the maximum of 100000",
         ),
         (
             "Specs: [{CommonName: ../../etc}]",

@@ -116,7 +116,10 @@ async fn a_block_that_does_not_verify_fails_the_run() {
     load.send().await;
     let (report, _) = load.finish().await;
     assert!(!report.ok && report.blocks == 0);
-    assert!(report.failures[0].contains("block 3 does not verify"), "{report}");
+    assert!(
+        report.failures[0].contains("block 3 failed verification"),
+        "{report}"
+    );
 }
 
 /// Two orderers with the same chain. The first has `faults`.
