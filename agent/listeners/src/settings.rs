@@ -26,11 +26,8 @@ impl<'a> RawSettings<'a> {
         let is_known = |name: &str| known.iter().any(|known| known.eq_ignore_ascii_case(name));
         let unknown = settings.keys().filter(|name| !is_known(name));
         let problem = |name: &String| match nearest(name, known.iter().copied()) {
-            Some(meant) => format!("there is no setting {name}; did you mean {meant}?"),
-            None => format!(
-                "there is no setting {name}; valid settings are {}",
-                known.join(", ")
-            ),
+            Some(meant) => format!("unknown setting {name}; did you mean {meant}?"),
+            None => format!("unknown setting {name}; valid settings are {}", known.join(", ")),
         };
         Self {
             problems: unknown.map(problem).collect(),
@@ -80,7 +77,7 @@ impl<'a> RawSettings<'a> {
             return default;
         }
         parse(text).unwrap_or_else(|| {
-            self.problem(format!("{name} is '{text}', but {expected} is expected"));
+            self.problem(format!("invalid value '{text}' for {name}: expected {expected}"));
             default
         })
     }
@@ -166,8 +163,8 @@ mod tests {
         let error = texts.finish(()).unwrap_err().to_string();
         assert_eq!(
             error,
-            "there is no setting Intervall; did you mean Interval?; Rate is 'many', but a whole number is expected; \
-             Pause is '0s', but a duration such as 12s or 5m is expected"
+            "unknown setting Intervall; did you mean Interval?; invalid value 'many' for Rate: expected a whole number; \
+             invalid value '0s' for Pause: expected a duration such as 12s or 5m"
         );
     }
 }

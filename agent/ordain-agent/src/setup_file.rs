@@ -537,7 +537,7 @@ resolution:
             (
                 "0x0101010101010101010101010101010101010101",
                 "0x5aAeb6063F3E94C9b9A09f33669435E7Ef1BeAed",
-                "assets.eth.contract: its checksum is wrong",
+                "assets.eth.contract: the address has an invalid checksum",
             ),
             (
                 ": 1000000",

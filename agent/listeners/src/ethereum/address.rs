@@ -11,10 +11,10 @@ pub enum AddressError {
     #[error("an Ethereum address must be 0x followed by 40 hexadecimal digits")]
     Form,
     /// The checksum in the capital letters does not match the digits.
-    #[error("its checksum is wrong, so it is probably mistyped; next: copy the address again")]
+    #[error("the address has an invalid checksum and is probably mistyped; next: copy the address again")]
     Checksum,
     /// The zero address, for which no key exists.
-    #[error("funds sent to the zero address are lost")]
+    #[error("the zero address is not allowed, because funds sent to it are lost")]
     Zero,
 }
 

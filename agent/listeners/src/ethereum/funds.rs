@@ -55,7 +55,9 @@ impl FundsCheck {
         let owed = match owed {
             Ok(owed) => owed,
             Err(error) => {
-                tracing::warn!("cannot compare the contract's balance with the channel: {error}");
+                tracing::warn!(
+                    "cannot compare the contract's balance with the amount owed on the channel: {error}"
+                );
                 return;
             }
         };

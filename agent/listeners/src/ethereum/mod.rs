@@ -109,8 +109,8 @@ fn escrow(replica: &Replica, asset: &str) -> Result<Escrow, ListenError> {
     let found = found.map_err(|error| ListenError::Failed(error.to_string()))?;
     let contract = found.ok_or_else(|| {
         ListenError::Failed(format!(
-            "the channel has no asset {asset} that is held by a contract; next: add it to the channel's \
-             setup, or correct Asset"
+            "the channel has no contract-backed asset named {asset}; next: add the asset to the channel's \
+             setup, or correct the Asset setting"
         ))
     })?;
     Ok(Escrow {

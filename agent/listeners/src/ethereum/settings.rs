@@ -57,7 +57,7 @@ impl EthereumSettings {
         let mut texts = RawSettings::new(settings, &NAMES);
         let asset = texts.text("Asset").to_owned();
         if asset.is_empty() {
-            texts.problem("Asset is not set; name the asset whose contract holds the deposits");
+            texts.problem("Asset is not set; specify the asset whose contract holds the deposits");
         }
         let read = Self {
             asset,
@@ -65,7 +65,7 @@ impl EthereumSettings {
             confirmations: texts.parse(
                 "Confirmations",
                 Confirmations::Finalized,
-                "finalized, or a number of blocks",
+                "'finalized' or a number of blocks",
                 confirmations,
             ),
             start: Start {
@@ -81,7 +81,7 @@ impl EthereumSettings {
                 .parse(
                     "MaxFeePerGas",
                     FEE_MAX,
-                    "a whole number of gwei above 0",
+                    "a positive whole number of gwei",
                     |text| text.parse().ok().filter(|fee| *fee > 0),
                 )
                 .saturating_mul(GWEI),
@@ -102,7 +102,7 @@ fn providers(texts: &mut RawSettings<'_>) -> Vec<Provider> {
     let urls = texts.list("Providers");
     if !(1..=PROVIDERS_MAX).contains(&urls.len()) {
         texts.problem(format!(
-            "Providers has {} URLs, but 1 to {PROVIDERS_MAX} are expected; three are recommended",
+            "Providers must list 1 to {PROVIDERS_MAX} URLs (three are recommended), got {}",
             urls.len()
         ));
     }
@@ -114,7 +114,7 @@ fn providers(texts: &mut RawSettings<'_>) -> Vec<Provider> {
             Some(provider) => providers.push(provider),
             // The URL is not quoted, since it may contain a secret.
             None => texts.problem(format!(
-                "URL {} of Providers is not a valid http://, https://, ws:// or wss:// URL",
+                "entry {} in Providers is not a valid http://, https://, ws:// or wss:// URL",
                 index + 1
             )),
         }
@@ -179,10 +179,10 @@ mod tests {
         let text = error.to_string();
         for part in [
             "Asset is not set",
-            "URL 2 of Providers",
-            "Confirmations is 'soon'",
-            "ReadAgainFrom is 'yesterday'",
-            "MaxFeePerGas is '0'",
+            "entry 2 in Providers",
+            "invalid value 'soon' for Confirmations",
+            "invalid value 'yesterday' for ReadAgainFrom",
+            "invalid value '0' for MaxFeePerGas",
             "/missing/release.key",
         ] {
             assert!(text.contains(part), "{part}: {text}");

@@ -31,10 +31,10 @@ fn kv_set(text: &str) -> Option<KvSet> {
 /// Returns advice for a rejected body.
 pub(super) fn advice(kind: &str) -> &'static str {
     if kind == KV_SET {
-        "write its text as `key=rate value=1.25 number=1`; the number is 1 more than the changes that `ordain-agent \
-         resolutions value rate --json` shows"
+        "use the format `key=rate value=1.25 number=1`, where number is the change count reported by \
+         `ordain-agent resolutions value rate --json` plus 1"
     } else {
-        "docs/services/votes.md describes the body of this type"
+        "see docs/services/votes.md for the body format of this event type"
     }
 }
 

@@ -132,8 +132,7 @@ async fn take(State(server): State<Arc<WebhookServer>>, request: Request) -> Res
             response
         }
         Err(_) => {
-            let why =
-                "the event is not durable yet; next: send the same request again with a fresh signature";
+            let why = "the event has not been persisted yet; next: send the same request again with a fresh signature";
             answer(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": why}))
         }
     }
@@ -191,7 +190,8 @@ impl WebhookServer {
         match claim.known().await.map_err(refusal)? {
             Some(known) if known == digest => return Ok(()),
             Some(_) => {
-                let why = "this key was already used for another event; next: give each event a unique key";
+                let why =
+                    "this key was already used for another event; next: use a unique key for each event";
                 return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
             }
             None => {}
@@ -208,7 +208,7 @@ impl WebhookServer {
 
 async fn read_body(body: Body) -> Result<bytes::Bytes, Refusal> {
     let too_large = || {
-        let why = format!("the request cannot be read, or has more than {BODY_BYTES_MAX} bytes");
+        let why = format!("the request body is unreadable or exceeds {BODY_BYTES_MAX} bytes");
         Refusal(StatusCode::PAYLOAD_TOO_LARGE, why)
     };
     let too_slow = |_| {

@@ -66,31 +66,32 @@ pub(super) fn verify(
     let signed = [time.as_bytes(), b".", body].concat();
     if hmac::verify(secret, &signed, &signature).is_err() {
         return Err(Refusal::unauthorized(
-            "the signature is invalid; next: check the secret, and sign ordain-time, a dot and the exact body",
+            "the signature is invalid; next: check the secret, and compute the signature over the \
+             ordain-time value, a dot and the exact request body",
         ));
     }
     match time.parse::<u64>() {
         Ok(time) if time.abs_diff(now) <= CLOCKS_APART_MAX => Ok(()),
         _ => Err(Refusal::unauthorized(
-            "ordain-time is more than 5 minutes off; next: synchronize the clocks, and sign each request \
-             with the current time",
+            "ordain-time differs from the server's clock by more than 5 minutes; next: synchronize the \
+             clocks, and sign each request with the current time",
         )),
     }
 }
 
 pub(super) fn read(body: &[u8]) -> Result<Event, Refusal> {
     let event: EventJson = serde_json::from_slice(body)
-        .map_err(|error| Refusal::bad(format!("the body is not the JSON of an event: {error}")))?;
+        .map_err(|error| Refusal::bad(format!("the request body is not a valid JSON event: {error}")))?;
     if !(1..=KEY_BYTES_MAX).contains(&event.key.len()) {
         return Err(Refusal::bad(format!(
-            "`key` needs 1 to {KEY_BYTES_MAX} characters, and must be unique for each event"
+            "`key` must be 1 to {KEY_BYTES_MAX} characters long and unique for each event"
         )));
     }
     let body = match (event.text, event.base64) {
         (Some(text), None) => body::of_text(&event.kind, text),
         (None, Some(text)) => {
             let decoded = STANDARD.decode(text);
-            decoded.map_err(|_| Refusal::bad("`base64` is not base64 with padding"))?
+            decoded.map_err(|_| Refusal::bad("the `base64` field is not valid padded base64"))?
         }
         _ => {
             return Err(Refusal::bad(
@@ -163,15 +164,18 @@ mod tests {
     #[test]
     fn invalid_event_is_rejected_with_the_reason() {
         for (body, expected) in [
-            ("", "not the JSON of an event"),
+            ("", "not a valid JSON event"),
             (r#"{"type":"price","text":""}"#, "key"),
-            (r#"{"key":"","type":"price","text":""}"#, "`key` needs"),
+            (r#"{"key":"","type":"price","text":""}"#, "`key` must be 1 to"),
             (r#"{"key":"1","type":"price"}"#, "either `text` or `base64`"),
             (
                 r#"{"key":"1","type":"price","text":"","base64":""}"#,
                 "either `text` or `base64`",
             ),
-            (r#"{"key":"1","type":"price","base64":"?"}"#, "not base64"),
+            (
+                r#"{"key":"1","type":"price","base64":"?"}"#,
+                "not valid padded base64",
+            ),
             (
                 r#"{"key":"1","type":"price","text":"","retracted":true}"#,
                 "unknown field",

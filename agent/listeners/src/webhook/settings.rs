@@ -51,11 +51,12 @@ impl WebhookSettings {
             rate: texts.number("Rate", RATE),
         };
         if read.rate == 0 {
-            texts.problem("Rate is 0, but at least one request per second is expected");
+            texts.problem("Rate must be at least 1 request per second, got 0");
         }
         if read.tls.is_none() && !read.listen.is_loopback() {
             texts.problem(format!(
-                "Listen is {}, where others could read the events: set Certificate and PrivateKey, or listen on 127.0.0.1",
+                "Listen is {}, a non-loopback address without TLS, so others could read the events; set \
+                 Certificate and PrivateKey, or listen on 127.0.0.1",
                 read.listen
             ));
         }
@@ -66,8 +67,10 @@ impl WebhookSettings {
 fn secret(texts: &mut RawSettings<'_>) -> Vec<u8> {
     let path = texts.text("Secret");
     if path.is_empty() {
-        texts.problem("Secret is not set; name a file with the senders' signing secret, generated for example by `openssl \
-             rand -hex 32`");
+        texts.problem(
+            "Secret is not set; specify a file that contains the senders' signing secret (generate one with \
+             `openssl rand -hex 32`)",
+        );
         return Vec::new();
     }
     match http_server::key_file::read(Path::new(path)) {
@@ -79,7 +82,7 @@ fn secret(texts: &mut RawSettings<'_>) -> Vec<u8> {
         }
         Ok(secret) if str::from_utf8(secret.trim_ascii()).is_ok_and(|text| pasted::trim(text) != text) => {
             texts.problem(format!(
-                "Secret: {path} begins or ends with an invisible character; delete it"
+                "Secret: {path} begins or ends with an invisible character; remove the character"
             ));
         }
         Ok(secret) => return secret.trim_ascii().to_vec(),

@@ -6,11 +6,11 @@ use serde_json::json;
 use super::AgentArgs;
 use crate::{key_file, owner};
 
-/// Show this agent's account, creating its key if there is none.
+/// Show this agent's account, creating the account key if it does not exist.
 ///
-/// Other members need the account to send money to it. Its capital letters form a checksum that detects typos. The key
-/// is stored in the file named by the `AccountKey` setting, readable only by its owner. Anyone with the key can spend
-/// the funds, and losing it loses them, so keep a copy (`ordain-agent backup`).
+/// Other members need the account to send funds to this agent. The letter case encodes a checksum that detects typos.
+/// The key is stored in the file specified by the `AccountKey` setting, readable only by its owner. Anyone with the key
+/// can spend the funds, and the funds are unrecoverable if the key is lost, so back it up with `ordain-agent backup`.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent account
@@ -28,7 +28,7 @@ impl Args {
         if !file.exists() {
             owner::check(&config, None)?;
             key_file::create(file).map_err(Failure::new)?;
-            eprintln!("created {}; keep a copy of it", file.display());
+            eprintln!("created {}; back up this file", file.display());
         }
         let account = owner::read_key(&config)?.account();
         if self.json {

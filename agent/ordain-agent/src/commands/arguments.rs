@@ -25,7 +25,7 @@ impl OutputPath {
 
 /// Parses an amount in an asset's unit.
 pub(super) fn amount(text: &str) -> Result<u64, String> {
-    let wrong = "expected a whole number of the asset's unit, digits only: 250 for 2.50 if the unit is 0.01";
+    let wrong = "expected a whole number in the asset's unit, such as 250 for 2.50 if the unit is 0.01";
     text.parse().map_err(|_| wrong.to_owned())
 }
 
@@ -50,7 +50,7 @@ mod tests {
         for text in ["2.50", "1,000", "1 000", "-5", ""] {
             let error = amount(text).unwrap_err();
             assert!(
-                error.contains("whole number of the asset's unit"),
+                error.contains("whole number in the asset's unit"),
                 "{text}: {error}"
             );
         }

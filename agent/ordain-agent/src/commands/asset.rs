@@ -11,8 +11,8 @@ use crate::api::v1::{ChannelRequest, IssueRequest, OpenOrder, RedeemRequest, Tra
 
 /// List, issue, transfer and redeem the channel's assets.
 ///
-/// Amounts are whole numbers of the asset's unit: 500 of an asset in `EUR 0.01` are 5 euros. Each command waits until its
-/// transaction is in a block, and prints the transaction id and the block number.
+/// Amounts are whole numbers in the asset's unit: for an asset with the unit `EUR 0.01`, 500 means 5 euros. Each
+/// command waits until its transaction is included in a block, and prints the transaction id and the block number.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent asset list
@@ -33,7 +33,7 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Issue an amount of an asset. Only its issuer may do so.
+    /// Issue an amount of an asset (issuer only).
     #[command(after_long_help = "Examples:
   ordain-agent asset issue eur 100000                  to the agent's own account
   ordain-agent asset issue eur 100000 --to ACCOUNT")]
@@ -49,15 +49,15 @@ enum Action {
         /// Accept an account that has no checksum and has not appeared on the channel yet.
         #[arg(long)]
         new_account: bool,
-        /// Issue even if an identical issue is still pending.
+        /// Issue even if an identical issuance is still pending.
         #[arg(long)]
         again: bool,
     },
-    /// Send money to another account.
+    /// Transfer funds to another account.
     ///
     /// Ctrl-C cancels the transfer if no orderer has received it. `ordain-agent statement` lists pending transfers.
     #[command(after_long_help = "Examples:
-  ordain-agent asset transfer eur 500 --to shop --note 'invoice 17'    to a partner of the settings
+  ordain-agent asset transfer eur 500 --to shop --note 'invoice 17'    to a partner listed in Channel.Partners
   ordain-agent asset transfer eur 500 --to ACCOUNT")]
     Transfer {
         /// Name of the asset.
@@ -68,7 +68,7 @@ enum Action {
         /// Recipient: an account, or the name of a partner.
         #[arg(long, value_name = "ACCOUNT")]
         to: String,
-        /// Note: at most 64 bytes, which every member can read.
+        /// Note to attach to the transfer (at most 64 bytes, visible to all members).
         #[arg(long, value_name = "TEXT", default_value = "")]
         note: String,
         /// Accept an account that has no checksum and has not appeared on the channel yet.
@@ -87,7 +87,7 @@ enum Action {
         /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
-        /// Payout destination: at most 64 bytes, which every member can read.
+        /// Payout destination (at most 64 bytes, visible to all members).
         #[arg(long, value_name = "WHERE")]
         to: String,
         /// Redeem even if an identical redemption is still pending.
@@ -183,7 +183,7 @@ fn list(assets: Vec<crate::api::v1::Asset>, json: bool) -> Result<(), Failure> {
         return output::json(&json!({"assets": assets.collect::<Vec<_>>()}));
     }
     if assets.is_empty() {
-        return output::line("the channel has no assets; see ordain-agent setup make to add some");
+        return output::line("the channel has no assets; add them with ordain-agent setup make");
     }
     let rows = assets.into_iter().map(|asset| {
         let limit = asset.limit.to_string();

@@ -26,7 +26,7 @@ const BATCH_SIZE: usize = 1000;
 /// Sorts after all keys, which begin with a letter.
 const END: &[u8] = &[0xff];
 
-/// Copy the account's key, the agent's own records and a snapshot of the channel's state into a new folder.
+/// Back up the account key, the agent's local records and a snapshot of the channel's state to a new folder.
 ///
 /// Run this command on the agent's machine. The agent may keep running: it provides a consistent view of its records,
 /// and payments continue. With the snapshot, a restored agent needs only the blocks ordered since the backup. Anyone
@@ -39,7 +39,8 @@ pub(crate) struct Args {
     folder: OutputPath,
 }
 
-/// Restore a backup to the data folder specified in the settings. No agent may have used that folder before.
+/// Restore a backup to the data folder specified in the settings. The folder must not have been used by an agent
+/// before.
 ///
 /// A restored agent has no record of the states it signed after the backup, so it signs nothing further in its existing
 /// payment channels. It requests the latest states from its partners and guards, and closes each payment channel with
@@ -76,7 +77,7 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("{} already exists and will not be overwritten", path.display());
-    Err(Failure::new(message).hint("choose another path, or move the existing one away"))
+    Err(Failure::new(message).hint("choose another path, or move the existing file or folder"))
 }
 
 async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(), Failure> {
@@ -207,8 +208,8 @@ impl RestoreArgs {
             copy(&self.folder.join(KEY), &config.account_key)?;
         }
         output::result(
-            "restored; start the agent to close its existing payment channels, and follow the progress with \
-             ordain-agent payment list",
+            "backup restored; start the agent to close its existing payment channels, and monitor progress \
+             with ordain-agent payment list",
             &json!({"account": key.account().to_string()}),
         )
     }

@@ -39,7 +39,7 @@ pub(super) async fn check(
 ) -> Result<Availability, ConnectionFileError> {
     let (signer, answers) = (file.signer()?, orderers::heights(file).await?);
     let mut sources = Vec::new();
-    let mut reason = "the connection file lists no orderer".to_owned();
+    let mut reason = "the connection file does not list any orderers".to_owned();
     for (target, (address, answer)) in file.targets()?.into_iter().zip(answers) {
         match answer {
             Ok(height) => sources.push((target, height)),
@@ -85,7 +85,7 @@ async fn read_headers(
     let mut stream = DeliverStream::new(&connection, signer.clone(), seek, Resume::NEVER);
     loop {
         let header = timeout(HEADER_TIMEOUT, stream.next()).await;
-        match header.map_err(|_| format!("timeout at block {next}"))? {
+        match header.map_err(|_| format!("timed out waiting for block {next}"))? {
             Ok(Some(_)) => *next += 1,
             Ok(None) => return Ok(()),
             Err(DeliverError::Refused { status }) if status == Status::NotFound as i32 => return Ok(()),
@@ -129,14 +129,14 @@ async fn finding(file: &ConnectionFile, height: Option<u64>) -> Option<Finding> 
     {
         let what =
             format!("the agent cannot continue: it needs block {number}, which the orderers have pruned");
-        let next = "stop the agent and run ordain-agent state import with a recent snapshot of another member, or list \
-             an orderer with all blocks in the connection file";
+        let next = "stop the agent and run ordain-agent state import with a recent snapshot from another member, or add \
+             an orderer that has all blocks to the connection file";
         return Some(Finding::problem(Code::BlocksPruned, place, what).with_next(next));
     }
     let number = missing(0).await?;
     let what =
         format!("the orderers have pruned block {number}, so the state cannot be rebuilt from the chain");
-    let next = "run ordain-agent backup more often than the orderers prune: it includes a snapshot. Or list an orderer with all \
-                blocks in the connection file";
+    let next = "run ordain-agent backup, which includes a snapshot, more often than the orderers prune blocks, or add \
+         an orderer that has all blocks to the connection file";
     Some(Finding::warning(Code::BlocksPruned, place, what).with_next(next))
 }

@@ -25,7 +25,7 @@ pub(super) const FILE: &str = "state.redb";
 /// Well above the size of any response that carries records.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-const TRUST: &str = "--trust imports the snapshot without verification, so its exporter determines the balances that this agent sees";
+const TRUST: &str = "--trust imports the snapshot without verification, so the exporter controls the balances that this agent sees";
 
 /// The files of one channel of an agent.
 pub(super) struct ChannelFiles {
@@ -59,7 +59,9 @@ impl ChannelFiles {
                 return Self::new(config, channel);
             }
         }
-        Err(Failure::new(format!("the settings have no channel {wanted}")))
+        Err(Failure::new(format!(
+            "channel {wanted} is not configured in the agent's settings"
+        )))
     }
 
     pub(super) fn tag(&self) -> ChannelTag {
@@ -132,7 +134,7 @@ impl ChannelFiles {
         rules: &Rules,
         limit: Duration,
     ) -> Result<String, Failure> {
-        eprintln!("waiting for the tickers' hashes; on an idle channel this takes two beats");
+        eprintln!("waiting for the tickers to publish state hashes; on an idle channel this takes two beats");
         let verified = timeout(
             limit,
             import.verify_with(&self.connection, &self.genesis, rules.clone()),
@@ -140,10 +142,10 @@ impl ChannelFiles {
         .await;
         let verified = verified.map_err(|_| {
             Failure::new(format!(
-                "no majority of the tickers has published a state hash within {limit:?}"
+                "timed out after {limit:?} waiting for a majority of the tickers to publish a state hash"
             ))
             .hint(format!(
-                "check that their agents are running, or increase --timeout. {TRUST}"
+                "check that the tickers' agents are running, or increase --timeout. {TRUST}"
             ))
         })?;
         match verified {

@@ -9,7 +9,7 @@ use crate::api::ArbitratorClient;
 use crate::api::v1::{ClosedChannel, ContractResult, ReadClosedChannelsRequest};
 use crate::format::short;
 
-/// Show closed payment channels: who closed each one, with which state, and the outcome for its funds.
+/// Show closed payment channels, with the closing party, the final state and the payout status.
 ///
 /// The agent keeps the 10,000 most recently closed payment channels.
 #[derive(Debug, clap::Args)]
@@ -24,7 +24,7 @@ pub(super) struct Args {
     /// Print a JSON object for each payment channel.
     #[arg(long)]
     json: bool,
-    /// Keep printing new closes and changes, one JSON object each, until Ctrl-C.
+    /// Keep printing new and updated entries, one JSON object each, until interrupted with Ctrl-C.
     #[arg(short, long)]
     follow: bool,
 }

@@ -78,7 +78,7 @@ pub(super) async fn print_closed(
     let left_ms = longest(&fetch(api, channel).await?, id);
     let left = left_ms.map_or_else(String::new, |left| format!(" in {}", duration(left)));
     receipts.print(
-        &format!("closed; the payout follows{left}, see ordain-agent payment contracts"),
+        &format!("closed; funds will be paid out{left}; see ordain-agent payment contracts"),
         json!({"id": id, "left_ms": left_ms}),
     )
 }

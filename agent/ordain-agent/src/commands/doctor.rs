@@ -18,12 +18,12 @@ use crate::{key_file, orderers, owner};
 /// Diagnose the agent and suggest fixes.
 ///
 /// Checks settings and files, queries the orderers' heights, connects to guards and partners, and queries the agent's
-/// status: height, differences from other agents, the channel's clock, rejected messages and missing votes. Changes
-/// nothing. Run it on the agent's machine.
+/// status: height, divergence from other agents, the channel's clock, rejected messages and missing votes. This command
+/// is read-only. Run it on the agent's machine.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent doctor
-  ordain-agent doctor --leaving ShopMSP               before a config or a setup removes it
+  ordain-agent doctor --leaving ShopMSP               check the effect of removing ShopMSP
   ordain-agent doctor --json | jq -r '.findings[] | select(.severity != \"ok\") | .what'
 
 Exit status: 0 no problems; 1 the check failed; 2 invalid command line; 3 problems or warnings.")]
@@ -73,7 +73,9 @@ fn of_settings(config: &Config) -> Vec<Finding> {
     let file = config.account_key.display().to_string();
     let key = match owner::read_key(config) {
         Err(failure) => {
-            let next = failure.next().unwrap_or("ordain-agent account creates a key");
+            let next = failure
+                .next()
+                .unwrap_or("run ordain-agent account to create a key");
             Finding::problem(Code::AccountKeyUnusable, &file, failure.to_string()).with_next(next)
         }
         Ok(_) if key_file::is_open(&config.account_key) => Finding::warning(
@@ -82,7 +84,7 @@ fn of_settings(config: &Config) -> Vec<Finding> {
             "the account key is readable by other users",
         )
         .with_next(format!("chmod 600 {file}")),
-        Ok(key) => Finding::ok(&file, format!("the key of account {}", key.account())),
+        Ok(key) => Finding::ok(&file, format!("contains the key for account {}", key.account())),
     };
     warnings.chain([key]).collect()
 }
@@ -101,7 +103,7 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     if file.genesis.is_none() {
-        let next = "add \"genesis\": \"FILE\"; ordain channel fetch NAME 0 gets the block from a node";
+        let next = "add \"genesis\": \"FILE\" to the connection file; download the block with ordain channel fetch NAME 0";
         findings.push(
             Finding::problem(
                 Code::InvalidConnectionFile,
@@ -127,8 +129,8 @@ async fn of_channel(channel: &ChannelConfig) -> Vec<Finding> {
 }
 
 fn of_single_orderer(place: &str, file: &ConnectionFile) -> Option<Finding> {
-    let what = "the file lists only one orderer, so the agent cannot detect that this orderer lags or withholds blocks, \
-         and cannot fail over";
+    let what = "the file lists only one orderer, so the agent cannot fail over or detect whether the orderer lags or \
+         withholds blocks";
     let addresses: BTreeSet<_> = file.orderers.iter().map(|orderer| &orderer.address).collect();
     (addresses.len() == 1).then(|| Finding::warning(Code::SingleOrderer, place, what))
 }

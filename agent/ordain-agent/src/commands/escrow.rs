@@ -8,8 +8,8 @@ use crate::api::v1::{BringSignatureRequest, Escrow, GetEscrowRequest, Voter};
 
 /// Inspect an asset's escrow contract on Ethereum.
 ///
-/// The contract pays out redemptions that two thirds of the voters have signed. When the voters change, the former voters sign the new
-/// voter list, and agents submit it to the contract.
+/// The contract pays out redemptions that two thirds of the voters have signed. When the voter set changes, the
+/// previous voters sign the new voter list, and agents submit it to the contract.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent escrow show
@@ -35,7 +35,7 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Submit a former voter's signature on the new voter list, if its organisation has left the channel.
+    /// Submit a signature on the new voter list for a former voter whose organisation has left the channel.
     ///
     /// The voter uses its release key to sign the hash that `escrow show` prints. The hash is signed without a message
     /// prefix.
@@ -139,7 +139,7 @@ fn text(escrow: &Escrow) -> String {
         format!("channel   {channel}"),
     ];
     if escrow.lists.is_empty() {
-        lines.push("voters    up to date, or agents can submit the latest list".to_owned());
+        lines.push("voters    up to date, or the latest list is ready for agents to submit".to_owned());
     }
     for list in &escrow.lists {
         let missing = list.missing.join(", ");

@@ -60,7 +60,7 @@ fn row(listener: &Listener) -> [String; 4] {
         "-".to_owned()
     };
     let why = match listener.state() {
-        State::Waiting => "until the agent has caught up and its organisation is a voter",
+        State::Waiting => "waiting for the agent to catch up and for its organisation to be a voter",
         _ => listener.failure.as_str(),
     };
     [listener.name.clone(), state(listener), behind, why.to_owned()]

@@ -67,7 +67,7 @@ pub(crate) struct AgentArgs {
     /// Address of the agent's API [default: API.ListenAddress in the settings].
     #[arg(long, global = true, value_name = "HOST:PORT")]
     agent: Option<String>,
-    /// CA certificate for the agent's TLS certificate (PEM). Without it, the connection does not use TLS.
+    /// CA certificate used to verify the agent's TLS certificate (PEM). If omitted, the connection does not use TLS.
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// TLS client certificate (PEM).
@@ -76,7 +76,7 @@ pub(crate) struct AgentArgs {
     /// Private key of the TLS client certificate (PEM).
     #[arg(long, global = true, value_name = "FILE")]
     client_key: Option<PathBuf>,
-    /// Ordering channel, for an agent that follows several.
+    /// Ordering channel to use, if the agent follows more than one.
     #[arg(long, global = true, value_name = "NAME")]
     channel: Option<String>,
 }
@@ -186,7 +186,7 @@ fn own(api: &Listener) -> Result<(String, Option<TlsFiles>), Failure> {
 fn own_tls(tls: &ServerTls) -> Result<TlsFiles, Failure> {
     let ca = tls.root_cas.first().ok_or_else(|| {
         Failure::usage("cannot verify the agent's certificate: API.TLS.RootCAs is not set")
-            .hint("set it to the CA of API.TLS.Certificate, or pass --agent and --ca")
+            .hint("set API.TLS.RootCAs to the CA that issued API.TLS.Certificate, or pass --agent and --ca")
     })?;
     Ok(TlsFiles {
         ca: ca.clone(),

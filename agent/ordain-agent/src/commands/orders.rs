@@ -33,7 +33,9 @@ impl Recipient {
         if checksum == Checksum::Wrong {
             let what =
                 format!("the account {text} is mistyped: its checksum (the capital letters) does not match");
-            return Err(Failure::usage(what).hint("ask its owner for the output of `ordain-agent account`"));
+            return Err(
+                Failure::usage(what).hint("ask the account's owner for the output of `ordain-agent account`")
+            );
         }
         Ok(Self {
             name: account.to_string(),
@@ -79,7 +81,7 @@ pub(super) fn describe(order: &OpenOrder) -> String {
         ..
     } = order;
     if asset.is_empty() {
-        return format!("open: an order for {kind}: {waits_for}");
+        return format!("open: {kind} order: {waits_for}");
     }
     let note = if note.is_empty() {
         String::new()
@@ -129,10 +131,10 @@ pub(super) async fn wait<T>(
 fn progress_message(own: Option<&OpenOrder>) -> String {
     match own {
         Some(own) if own.may_be_ordered => {
-            format!("waiting: {}; it can no longer be cancelled", own.waits_for)
+            format!("waiting: {}; the order can no longer be cancelled", own.waits_for)
         }
         Some(own) => format!("waiting: {}; press Ctrl-C to cancel", own.waits_for),
-        None => "waiting: an earlier order of this account is still pending; press Ctrl-C to cancel this one"
+        None => "waiting: an earlier order from this account is still pending; press Ctrl-C to cancel the new order"
             .to_owned(),
     }
 }
@@ -140,7 +142,7 @@ fn progress_message(own: Option<&OpenOrder>) -> String {
 /// Tries to cancel the order, and returns a description of the outcome.
 async fn cancel(api: &mut Agent, channel: &str, own: Option<OpenOrder>) -> Result<String, Failure> {
     let Some(own) = own else {
-        return Ok("interrupted before the order was sent; check with ordain-agent statement whether it was executed anyway".to_owned());
+        return Ok("interrupted before the order was sent; run ordain-agent statement to check whether it was executed anyway".to_owned());
     };
     let request = TakeBackOrderRequest {
         channel: channel.to_owned(),

@@ -15,7 +15,7 @@ use crate::api::v1::{
     RequestPaymentRequest, SubChannel,
 };
 
-/// Pay another member through a payment channel, in milliseconds and without waiting for a block.
+/// Pay another member through a payment channel. Payments complete in milliseconds, without waiting for a block.
 ///
 /// Both parties deposit funds into a payment channel and can then pay each other any number of times. The ordering
 /// channel records only its opening and closing. Refer to a payment channel by partner, id or id prefix.
@@ -65,7 +65,7 @@ enum Action {
         amount: u64,
     },
     Sub(sub::Args),
-    /// Close a payment channel cooperatively. Both parties are paid out immediately.
+    /// Close a payment channel cooperatively. Both parties receive their funds immediately.
     #[command(after_long_help = "Example:
   ordain-agent payment finish south")]
     Finish {
@@ -74,7 +74,8 @@ enum Action {
         #[command(flatten)]
         limit: Limit,
     },
-    /// Close a payment channel unilaterally, if the partner does not respond. The payout follows after the dispute window.
+    /// Close a payment channel unilaterally when the partner does not respond. Funds are paid out after the dispute
+    /// window.
     #[command(after_long_help = "Example:
   ordain-agent payment close south")]
     Close {
@@ -132,8 +133,8 @@ impl Args {
                     window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
                 };
                 let opening = api.open_payment_channel(request);
-                let outcome_hint = "the agent keeps trying: the payment channel opens if the partner signs within 30 s and the \
-                     ordering channel accepts it; check with ordain-agent payment list";
+                let outcome_hint = "the agent will keep trying, and the payment channel will open if the partner signs within \
+                     30 s and the ordering channel accepts it; check the result with ordain-agent payment list";
                 let answer = waiting.work(opening, outcome_hint).await?;
                 Receipts::read(&answer).print_id(&answer.get_ref().id)
             }
@@ -157,7 +158,7 @@ impl Args {
                 let subject = Subject::Channel(found.id.clone());
                 let mut waiting = CommandWaiter::new(&api, &channel, subject, limit);
                 waiting
-                    .until_possible("the payment channel is not finished")
+                    .until_possible("the payment channel was not closed")
                     .await?;
                 let id = found.id;
                 let request = PaymentChannelRequest {
@@ -166,9 +167,9 @@ impl Args {
                     ..PaymentChannelRequest::default()
                 };
                 let finishing = api.finish_payment_channel(request);
-                let outcome_hint = "if the request reached the partner, both parties are paid out as soon as it agrees; check \
-                     with ordain-agent payment list whether the channel is closing, or close it unilaterally \
-                     with ordain-agent payment close";
+                let outcome_hint = "if the request reached the partner, both parties will be paid as soon as the partner \
+                     agrees; run ordain-agent payment list to check whether the channel is closing, or close it \
+                     unilaterally with ordain-agent payment close";
                 let response = waiting.work(finishing, outcome_hint).await?;
                 Receipts::read(&response).print("finished; both parties are paid out", json!({"id": id}))
             }
@@ -185,7 +186,8 @@ impl Args {
                     from_backup,
                 };
                 let closing = api.close_payment_channel(request);
-                let outcome_hint = "the agent keeps trying: the payment channel closes as soon as an orderer accepts the request";
+                let outcome_hint = "the agent will keep trying, and the payment channel will close as soon as an orderer \
+                     accepts the request";
                 let response = waiting.work(closing, outcome_hint).await?;
                 contracts::print_closed(&mut api, &channel, &id, &Receipts::read(&response)).await
             }

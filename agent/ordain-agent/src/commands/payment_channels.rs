@@ -31,10 +31,10 @@ fn choose(mut channels: Vec<PaymentChannel>, name: &str) -> Result<PaymentChanne
     if channels.iter().filter(|channel| is_open(channel)).count() == 1 {
         channels.retain(is_open);
     }
-    let hint = "ordain-agent payment list shows the payment channels";
+    let hint = "run ordain-agent payment list to see the payment channels";
     match (channels.pop(), channels.is_empty()) {
         (Some(only), true) => Ok(only),
-        (None, _) => Err(Failure::new(format!("there is no payment channel {name}")).hint(hint)),
+        (None, _) => Err(Failure::new(format!("no payment channel matches {name}")).hint(hint)),
         _ => Err(Failure::new(format!("{name} matches several payment channels; specify the id")).hint(hint)),
     }
 }

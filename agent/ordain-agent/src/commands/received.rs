@@ -13,7 +13,8 @@ const LISTED: u32 = 10;
 /// Print received payments from a given number onwards, one JSON object each, including those received while no client
 /// was watching.
 ///
-/// To miss no payment, store the last number and resume from the next one. The agent keeps the last million payments.
+/// To avoid missing payments, store the number of the last payment and resume from the next number. The agent keeps the
+/// most recent one million payments.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment received
@@ -24,7 +25,7 @@ pub(super) struct Args {
     /// Number of the first payment.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     first: u64,
-    /// Start with this many of the most recent payments.
+    /// Number of most recent payments to start with.
     #[arg(long, value_name = "COUNT", conflicts_with = "first", value_parser = clap::value_parser!(u32).range(1..))]
     newest: Option<u32>,
     /// Keep printing new payments until Ctrl-C.

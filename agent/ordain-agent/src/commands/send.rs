@@ -11,8 +11,9 @@ use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, PaymentChannel};
 
 /// Pay a partner within a payment channel, or pay an invoice through intermediaries.
 ///
-/// The payment is off-chain, so it has no transaction id and no block. The intermediaries of --via lock the amount until the recipient
-/// accepts it; otherwise it is refunded. An invoice is paid only once, even if the command is repeated.
+/// The payment is off-chain, so it has no transaction id or block number. The intermediaries listed in --via lock the
+/// amount until the recipient accepts it; otherwise it is refunded. An invoice is paid only once, even if the command
+/// is repeated.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment send south 250
@@ -58,8 +59,8 @@ impl Args {
                 via: self.via,
             };
             let paying = async { Ok(api.pay_invoice(request).await?.into_inner()) };
-            let outcome_hint = "the payment will either complete or be refunded; to see which, repeat the command with the same \
-                 invoice, which is never paid twice";
+            let outcome_hint = "the payment will either complete or be refunded; to check the outcome, repeat the command with \
+                 the same invoice (an invoice is never paid twice)";
             let paid = waiting.work(paying, outcome_hint).await?;
             let text = format!("paid; receipt {}", paid.receipt);
             return Receipts::default().print(&text, json!({"receipt": paid.receipt}));
@@ -89,14 +90,14 @@ impl Args {
             let mut answers = api.pay(stream::iter([request])).await?.into_inner();
             Ok(answers.message().await?.unwrap_or_default())
         };
-        let outcome_hint = "the payment will still be made as soon as possible, so do not send it again; ordain-agent payment \
-             list shows the balance";
+        let outcome_hint = "the payment will still be made as soon as possible, so do not send it again; run ordain-agent \
+             payment list to check the balance";
         let answer = waiting.work(paying, outcome_hint).await?;
         match answer.results.first() {
             Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
             Some(result) => Err(Failure::new(&result.error)),
-            None => Err(Failure::new("the agent ended the call without a response")
-                .hint("ordain-agent payment list shows whether the payment was made")),
+            None => Err(Failure::new("the agent closed the stream without a response")
+                .hint("run ordain-agent payment list to check whether the payment was made")),
         }
     }
 }
@@ -115,6 +116,6 @@ fn refuse_repetition(channel: &PaymentChannel, payment: &Payment) -> Result<(), 
         payment_channels::describe(channel, pending)
     );
     Err(Failure::new(what).hint(
-        "ordain-agent payment list shows the payment until it completes; add --again to pay a second time",
+        "run ordain-agent payment list to track the pending payment, or pass --again to pay a second time",
     ))
 }

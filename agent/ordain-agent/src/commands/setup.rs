@@ -43,8 +43,8 @@ const RAISED: &str = "\
 
 /// Manage the channel's service settings: tickers, assets and limits.
 ///
-/// A channel has no assets before its first setup. Administrators agree on a setup file and sign it, as the policy
-/// /Channel/Application/Admins requires. Any agent then submits it, and it applies to all members.
+/// A channel has no assets before its first setup. Administrators agree on a setup file and sign it, as required by the
+/// /Channel/Application/Admins policy. Any agent can then submit the setup, which applies to all members.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent setup make > setup.yaml                 then edit it
@@ -58,7 +58,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the current setup, and the pending one if there is one.
+    /// Show the current setup and the pending setup, if any.
     #[command(after_long_help = "Examples:
   ordain-agent setup show
   ordain-agent setup show --json | jq -r '.setup.assets[].name'")]
@@ -67,7 +67,7 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Print a draft of the next setup to edit and sign: the current setup, or the defaults.
+    /// Print a draft of the next setup for editing and signing, based on the current setup or the defaults.
     #[command(after_long_help = "Examples:
   ordain-agent setup make > setup.yaml
   ordain-agent setup make --from-block 1200 > setup.yaml
@@ -81,7 +81,7 @@ enum Action {
         /// first block [default: the current rules; the newest for a new channel].
         #[arg(long, value_name = "VERSION")]
         rules: Option<RulesArg>,
-        /// File to write; standard output if not given.
+        /// Output file [default: standard output].
         #[arg(long, value_name = "FILE")]
         output: Option<PathBuf>,
     },
@@ -95,7 +95,7 @@ enum Action {
     Sign {
         /// Setup file.
         file: PathBuf,
-        /// Connection file of the channel, with the genesis block.
+        /// Connection file of the channel. Must specify the genesis block.
         #[arg(short, long, value_name = "FILE", default_value = "connection.json")]
         connection: PathBuf,
         /// MSP folder of the signer, overriding the one in the connection file.
@@ -168,7 +168,9 @@ fn show(found: &GetSetupResponse, json: bool) -> Result<(), Failure> {
     match &found.setup {
         Some(setup) => output::text(setup_file::write(setup))?,
         None => {
-            output::line("# The channel has no active setup; ordain-agent setup make prints a first draft.")?;
+            output::line(
+                "# The channel has no active setup; run ordain-agent setup make to create a draft.",
+            )?;
         }
     }
     match &found.next {
@@ -245,8 +247,9 @@ fn warn_of_signer(genesis: &SealedBlock, creator: &[u8]) {
         .and_then(|block| Bundle::from_block(&block).ok());
     if let Some(reason) = config.and_then(|config| why_uncounted(&config, creator)) {
         output::warn(&[format!(
-            "this signature does not count, unless the channel's config has changed since its genesis block: {reason}; next: sign \
-             as an administrator of a member, with --msp-id and --msp"
+            "this signature does not count towards the policy, unless the channel's config has changed since \
+             its genesis block: {reason}; next: use --msp-id and --msp to sign as an administrator of a \
+             member organisation"
         )]);
     }
 }
@@ -261,7 +264,12 @@ fn why_uncounted(config: &Bundle, creator: &[u8]) -> Option<String> {
     let name = identity.name();
     let counts = policy.state(&[identity]).signed().contains(&name);
     let asked = policy.state(&[]).could_sign().join(", ");
-    (!counts).then(|| format!("{} requires {asked}, and {name} is not among them", setup::POLICY))
+    (!counts).then(|| {
+        format!(
+            "{} requires a signature from {asked}, not from {name}",
+            setup::POLICY
+        )
+    })
 }
 
 /// The connection file determines the channel that a signature is valid for.
@@ -280,8 +288,7 @@ pub(super) fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failur
     let genesis = connection.genesis.as_ref().ok_or_else(|| {
         Failure::new("the connection file does not specify a genesis block, which identifies the channel")
             .hint(
-                "add \"genesis\": \"FILE\" to the connection file; ordain channel fetch NAME 0 downloads the \
-             block from a node",
+                "add \"genesis\": \"FILE\" to the connection file; download the block with ordain channel fetch NAME 0",
             )
     })?;
     let bytes = fs::read(genesis).map_err(|error| Failure::file(genesis, &error))?;
@@ -343,8 +350,8 @@ async fn warn_of_leaving(agent: &AgentArgs, next: &Setup) -> Result<(), Failure>
     if !escrow::is_payable_without(&voters, &leaving) {
         output::warn(&[format!(
             "contracts on other chains accept the new voters only after {} have signed the new list; next: \
-             keep them in the channel, with their agents running, until ordain-agent escrow show ASSET shows \
-             no pending list",
+             keep these organisations in the channel, with their agents running, until ordain-agent escrow \
+             show ASSET shows no pending list",
             leaving.join(", ")
         )]);
     }
@@ -356,9 +363,10 @@ fn explain(status: &Status) -> Failure {
     let code = status.metadata().get(CODE).and_then(|code| code.to_str().ok());
     let hint = match code {
         Some("DENIED") => {
-            "more administrators must sign (/Channel/Application/Admins): signatures of other users, such as \
-             an agent's own, and those with a mistyped --msp-id do not count. If the file was changed after \
-             signing, delete the signatures key and have all administrators sign again"
+            "more administrators must sign (/Channel/Application/Admins); signatures from \
+             non-administrators, such as an agent's own identity, and signatures with a mistyped --msp-id do \
+             not count. If the file was changed after signing, delete the signatures key and have all \
+             administrators sign again"
         }
         Some("LATE") => {
             "from_block has passed: choose a later block, delete the signatures key and have all \
@@ -366,10 +374,10 @@ fn explain(status: &Status) -> Failure {
         }
         Some("EARLY") => {
             "a module that the setup removes has received funds in the meantime; submit the file again to \
-             see which module, and what to do first"
+             see the affected module and the required steps"
         }
         Some("OLD_NUMBER") => {
-            "sequence is not the next number; ordain-agent setup make prints the next setup"
+            "sequence is not the next sequence number; run ordain-agent setup make to create an up-to-date draft"
         }
         Some("BAD") => {
             "a setup must include the asset and clock modules, keep the interval and every asset of the \

@@ -21,7 +21,7 @@ pub(super) async fn export(agent: &AgentArgs, file: &Path) -> Result<(), Failure
         .await?
         .ok_or_else(|| {
             Failure::new(format!(
-                "the agent has no state of channel {} to export",
+                "the agent has no state to export for channel {}",
                 channel.name
             ))
             .hint("start the agent; if it runs an older version, stop or upgrade it")
@@ -64,7 +64,7 @@ pub(super) async fn import(
     let height = import.height()?;
     if let Some(replaced) = import.install()? {
         eprintln!(
-            "the earlier state is kept as {}; delete it if you do not need its bookings",
+            "the previous state was saved as {}; delete it if you do not need its bookings",
             replaced.display()
         );
     }

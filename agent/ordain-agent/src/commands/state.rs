@@ -58,10 +58,10 @@ enum Action {
     Import {
         /// Snapshot file.
         file: PathBuf,
-        /// Skip verification. The exporter then determines the balances and payment channels that this agent sees.
+        /// Skip verification. The exporter then controls the balances and payment channels that this agent sees.
         #[arg(long)]
         trust: bool,
-        /// How long to wait for the tickers' hashes.
+        /// How long to wait for the tickers to publish state hashes.
         #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = arguments::duration)]
         timeout: Duration,
     },
@@ -155,7 +155,9 @@ async fn rebuild(agent: &AgentArgs, force: bool, yes: bool) -> Result<(), Failur
         files.push((name, file));
     }
     if files.is_empty() {
-        return Err(Failure::new(format!("the settings have no channel {wanted}")));
+        return Err(Failure::new(format!(
+            "channel {wanted} is not configured in the agent's settings"
+        )));
     }
     for (name, file) in files.iter().filter(|(_, file)| force && file.exists()) {
         let notice = format!(
@@ -170,7 +172,7 @@ async fn rebuild(agent: &AgentArgs, force: bool, yes: bool) -> Result<(), Failur
             output::step(format_args!("{name}: deleted"))?;
             deleted.push(name);
         } else {
-            output::step(format_args!("{name}: there is no state yet"))?;
+            output::step(format_args!("{name}: no state to delete"))?;
         }
     }
     eprintln!("restart the agent now");
@@ -182,12 +184,12 @@ async fn check_chain(connection: &ConnectionFile) -> Result<(), Failure> {
         Availability::Complete => return Ok(()),
         Availability::Missing(number) => (
             format!("the orderers have pruned block {number}"),
-            "replace the state with a snapshot using ordain-agent state import, or list an orderer with all \
-             blocks in the connection file",
+            "replace the state with a snapshot using ordain-agent state import, or add an orderer that has \
+             all blocks to the connection file",
         ),
         Availability::Unknown(reason) => (
             format!("cannot determine whether the orderers have all blocks: {reason}"),
-            "try again when they are reachable, or pass --force to delete the state anyway",
+            "try again when the orderers are reachable, or pass --force to delete the state anyway",
         ),
     };
     let channel = &connection.channel;

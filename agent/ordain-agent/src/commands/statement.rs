@@ -24,7 +24,7 @@ const FORMULA_SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'
 /// commas.
 const CELL_ENDS: [char; 6] = [',', ';', '"', '\t', '\r', '\n'];
 
-/// Print an account's statement as CSV, or with --json as one object per booking.
+/// Print an account statement as CSV, or as one JSON object per booking with --json.
 ///
 /// Days begin at midnight UTC. Dates are supplied by the senders, and lines are in channel order. Payments within
 /// payment channels are not listed, only deposits and payouts (reason `settlement`). Pending orders are listed last,
@@ -41,19 +41,19 @@ const CELL_ENDS: [char; 6] = [',', ';', '"', '\t', '\r', '\n'];
 
 Columns: date, block, asset, taken, given, balance afterwards, reason, other account, note")]
 pub(crate) struct Args {
-    /// First day [default: the start of the last day's month].
+    /// First day of the statement [default: the start of the month that contains the last day].
     #[arg(long, value_name = "DATE", value_parser = arguments::date)]
     from: Option<Date>,
-    /// Last day [default: today].
+    /// Last day of the statement [default: today].
     #[arg(long, value_name = "DATE", value_parser = arguments::date)]
     to: Option<Date>,
-    /// Account to report on [default: the agent's own].
+    /// Account to report on [default: the agent's own account].
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
     /// Start with a byte-order mark, so that Excel displays characters such as é and € correctly.
     #[arg(long)]
     excel: bool,
-    /// File to write; standard output if not given.
+    /// Output file [default: standard output].
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }

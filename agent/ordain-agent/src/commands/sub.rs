@@ -8,10 +8,9 @@ use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment_channels};
 use crate::api::v1::{OpenSubChannelRequest, PaymentChannel, SubChannelRequest};
 
-const OUTCOME_HINT: &str =
-    "the operation will still complete as soon as possible; ordain-agent payment list shows the sub-channels";
+const OUTCOME_HINT: &str = "the operation will still complete as soon as possible; run ordain-agent payment list to see the sub-channels";
 
-/// Move part of a payment channel's balance into a sub-channel, whose payments do not block others.
+/// Move part of a payment channel's balance into a sub-channel, whose payments do not block other payments.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   SUB=$(ordain-agent payment sub open south eur --own 1000)
@@ -103,10 +102,10 @@ pub(super) fn choose(channel: &PaymentChannel, name: &str) -> Result<String, Fai
     let mut found = ids.filter(|id| id.starts_with(name));
     match (found.next(), found.next()) {
         (Some(only), None) => Ok(only.clone()),
-        (None, _) => Err(Failure::new(format!("there is no sub-channel {name}"))
-            .hint("ordain-agent payment list shows the sub-channels")),
+        (None, _) => Err(Failure::new(format!("no sub-channel matches {name}"))
+            .hint("run ordain-agent payment list to see the sub-channels")),
         _ => Err(Failure::new(format!(
-            "{name} matches several sub-channels; specify more of the id"
+            "{name} matches several sub-channels; specify a longer id prefix"
         ))),
     }
 }

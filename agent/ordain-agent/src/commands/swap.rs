@@ -20,7 +20,7 @@ use crate::format;
 
 type Api = SwapsClient<Channel>;
 
-const LIST: &str = "ordain-agent swap list shows the swap channels";
+const LIST: &str = "run ordain-agent swap list to see the swap channels";
 
 /// Exchange assets between two ordering channels, with a partner that is a member of both.
 ///
@@ -31,7 +31,7 @@ const LIST: &str = "ordain-agent swap list shows the swap channels";
 #[command(after_long_help = "Examples:
   ordain-agent swap open south --own eur=10000 --theirs usd=12000
   ordain-agent swap offer south --give eur=1000 --get usd=1100
-  ordain-agent swap accept north --give usd=1100 --get eur=1000      with the partner's agent
+  ordain-agent swap accept north --give usd=1100 --get eur=1000      run on the partner's agent
   ordain-agent swap finish south")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -95,7 +95,7 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Close a swap channel cooperatively. Both parties are paid out immediately.
+    /// Close a swap channel cooperatively. Both parties receive their funds immediately.
     #[command(after_long_help = "Example:
   ordain-agent swap finish south")]
     Finish {
@@ -104,7 +104,7 @@ enum Action {
         #[command(flatten)]
         limit: Limit,
     },
-    /// Close a swap channel unilaterally, if the partner does not respond. The payout follows after the dispute.
+    /// Close a swap channel unilaterally when the partner does not respond. Funds are paid out after the dispute ends.
     #[command(after_long_help = "Example:
   ordain-agent swap close south")]
     Close {
@@ -168,8 +168,7 @@ impl Args {
                     theirs,
                     window_ms: millis(window),
                 });
-                let next =
-                    "the agent keeps trying to open the swap channel; cancel with ordain-agent swap close";
+                let next = "the agent will keep trying to open the swap channel; cancel with ordain-agent swap close";
                 let response = wait(api, &partner, limit, opening, next).await?;
                 Receipts::read(&response).print_id(&response.get_ref().id)
             }
@@ -216,10 +215,13 @@ impl Args {
             Action::Finish { with, limit } => {
                 let id = find(api, &with).await?;
                 let finishing = caller.finish_swap_channel(SwapChannelRequest { id: id.clone() });
-                let next = "both parties are paid out as soon as the partner agrees; ordain-agent swap close closes the \
-                     swap channel unilaterally";
+                let next = "both parties will be paid as soon as the partner agrees; to close the swap channel \
+                     unilaterally, run ordain-agent swap close";
                 let response = wait(api, &id, limit, finishing, next).await?;
-                Receipts::read(&response).print("finished; both channels have paid out", json!({"id": id}))
+                Receipts::read(&response).print(
+                    "finished; funds were paid out on both channels",
+                    json!({"id": id}),
+                )
             }
             Action::Close { with } => {
                 let id = find(api, &with).await?;
@@ -227,7 +229,7 @@ impl Args {
                     .close_swap_channel(SwapChannelRequest { id: id.clone() })
                     .await?;
                 Receipts::default().print(
-                    "closing; keep the agent running. ordain-agent swap list shows when the payout is due",
+                    "closing; keep the agent running, and run ordain-agent swap list to see when the payout is due",
                     json!({"id": id}),
                 )
             }
@@ -257,7 +259,7 @@ async fn wait<T>(
         |channel| channel.trouble,
     );
     let time = format::duration(millis(limit.timeout));
-    Err(Failure::new(format!("not done within {time}: {why}")).hint(next))
+    Err(Failure::new(format!("timed out after {time}: {why}")).hint(next))
 }
 
 async fn list(api: &Api) -> Result<Vec<SwapChannel>, Failure> {
@@ -278,7 +280,7 @@ async fn find(api: &Api, name: &str) -> Result<String, Failure> {
     }
     match &channels[..] {
         [only] => Ok(only.id.clone()),
-        [] => Err(Failure::new(format!("there is no swap channel {name}")).hint(LIST)),
+        [] => Err(Failure::new(format!("no swap channel matches {name}")).hint(LIST)),
         _ => Err(Failure::new(format!("{name} matches several swap channels; specify the id")).hint(LIST)),
     }
 }

@@ -112,7 +112,7 @@ impl CommandWaiter {
             };
             if is_late {
                 let limit = duration(u64::try_from(self.limit.as_millis()).unwrap_or(u64::MAX));
-                return Failure::new(format!("not done within {limit}: {reason}"));
+                return Failure::new(format!("timed out after {limit}: {reason}"));
             }
             if begin.elapsed() >= quiet_time {
                 self.report(reason);
@@ -135,7 +135,7 @@ impl CommandWaiter {
             }
             (Subject::Channel(_), Some(channel)) if channel.stage == "open" => signature("the partner"),
             _ => (
-                "the transaction is not in a block yet".to_owned(),
+                "the transaction has not been included in a block yet".to_owned(),
                 QUIET_TIME_OF_BLOCK,
             ),
         }
@@ -178,8 +178,8 @@ pub(super) fn failure_of_call(status: Status, command: &str) -> Failure {
         status.message()
     );
     Failure::new(what).hint(format!(
-        "the request may have been executed, or may still be when the agent restarts: check with \
-         ordain-agent {command} before you repeat it"
+        "the request may have been executed, or may be executed when the agent restarts; check with \
+         ordain-agent {command} before retrying"
     ))
 }
 

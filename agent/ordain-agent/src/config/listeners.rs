@@ -17,7 +17,8 @@ pub(super) fn listeners(assembly: &mut Assembly<'_>) -> BTreeMap<String, Setting
         if !setting.is_empty() {
             settings.insert(setting.to_owned(), text.to_owned());
         } else if !text.is_empty() {
-            let what = format!("{KEY}.{name} is '{text}', but a map of listener settings is expected");
+            let what =
+                format!("invalid value '{text}' for {KEY}.{name}: expected a map of listener settings");
             assembly.problem(KEY, what);
         }
     }
@@ -27,7 +28,7 @@ pub(super) fn listeners(assembly: &mut Assembly<'_>) -> BTreeMap<String, Setting
             Some(meant) => format!("did you mean {meant}?"),
             None => format!("available listeners: {}", known.join(", ")),
         };
-        assembly.problem(KEY, format!("{KEY}: there is no listener {name}; {hint}"));
+        assembly.problem(KEY, format!("{KEY}: unknown listener {name}; {hint}"));
     }
     let beside = |(name, settings): (String, Settings)| {
         let settings = ::listeners::beside(values.folder(), &name, settings);
@@ -76,9 +77,9 @@ Channel:
         let text = "Channel: {Listeners: {webhok: {}, weather-station: {}, webhook: yes}}";
         let report = parse(text).unwrap_err().to_string();
         for part in [
-            "no listener webhok; did you mean webhook?",
-            "no listener weather-station; available listeners: eth_deposits, webhook",
-            "Channel.Listeners.webhook is 'yes'",
+            "unknown listener webhok; did you mean webhook?",
+            "unknown listener weather-station; available listeners: eth_deposits, webhook",
+            "invalid value 'yes' for Channel.Listeners.webhook",
         ] {
             assert!(report.contains(part), "no {part:?} in {report}");
         }

@@ -28,7 +28,7 @@ const VARIABLE: &str = "ORDAIN_AGENT_CONFIG";
 /// Default settings files. If none exists, environment variables and defaults apply.
 const PLACES: [&str; 2] = ["agent.yaml", "/etc/ordain/agent.yaml"];
 /// The expected form of amounts.
-const OF_ASSET: &str = "ASSET=AMOUNT is expected, such as eur=5000";
+const OF_ASSET: &str = "expected ASSET=AMOUNT, such as eur=5000";
 /// Minimum number of blocks to keep, so that the agent can read the outcome of a message before the outcome is pruned.
 const KEPT_BLOCKS_MIN: u64 = 1000;
 /// Default name of the account's key file.
@@ -186,7 +186,7 @@ fn channel(assembly: &mut Assembly<'_>) -> ChannelConfig {
     let partners = partners(assembly);
     let guards = assembly.values.list("Channel.Guards").to_vec();
     for guard in guards.iter().filter(|guard| !is_address(guard)) {
-        let what = format!("Channel.Guards has '{guard}', but HOST:PORT is expected");
+        let what = format!("invalid entry '{guard}' in Channel.Guards: expected HOST:PORT");
         assembly.problem("Channel.Guards", what);
     }
     let tls = agent_tls(assembly);
@@ -228,7 +228,7 @@ fn kept_blocks(assembly: &mut Assembly<'_>, path: &str) -> Option<u64> {
     let blocks = assembly.values.number(path);
     if (1..KEPT_BLOCKS_MIN).contains(&blocks) {
         let what =
-            format!("{path} is {blocks}, but at least {KEPT_BLOCKS_MIN} blocks are expected, or 0 for all");
+            format!("{path} must be at least {KEPT_BLOCKS_MIN}, or 0 to keep all blocks, got {blocks}");
         assembly.problem(path, what);
     }
     (blocks > 0).then_some(blocks)
@@ -248,7 +248,7 @@ fn listen_for_agents(assembly: &mut Assembly<'_>) -> Option<SocketAddr> {
         Some(SocketAddr::new(ip?, listen.port))
     });
     if address.is_none() {
-        let what = format!("Channel.ListenAddress is '{text}', but IP-ADDRESS:PORT is expected");
+        let what = format!("invalid value '{text}' for Channel.ListenAddress: expected IP-ADDRESS:PORT");
         assembly.problem("Channel.ListenAddress", what);
     }
     address
@@ -260,7 +260,7 @@ fn partners(assembly: &mut Assembly<'_>) -> BTreeMap<String, String> {
         let partner = text.split_once('=');
         let partner = partner.filter(|(name, address)| !name.is_empty() && is_address(address));
         let what = match partner {
-            None => format!("Channel.Partners has '{text}', but NAME=HOST:PORT is expected"),
+            None => format!("invalid entry '{text}' in Channel.Partners: expected NAME=HOST:PORT"),
             Some((name, address)) => {
                 let first = partners.insert(name.trim().to_owned(), address.trim().to_owned());
                 if first.is_none() {
@@ -284,7 +284,7 @@ fn amounts(assembly: &mut Assembly<'_>, path: &str, form: &str) -> BTreeMap<Stri
                 amounts.insert(asset.to_owned(), amount);
             }
             _ => {
-                let what = format!("{path} has '{text}', but {form}");
+                let what = format!("invalid entry '{text}' in {path}: {form}");
                 assembly.problem(path, what);
             }
         }
@@ -329,8 +329,9 @@ fn api(assembly: &mut Assembly<'_>) -> Listener {
     let is_mutual = tls.as_ref().is_some_and(|tls| tls.client_auth_required);
     if !listen.is_loopback() && !is_mutual {
         let what = format!(
-            "API.ListenAddress is {listen}, where others could spend the account's money: set API.TLS.Enabled, and leave \
-             API.TLS.ClientAuthRequired true, or listen on 127.0.0.1"
+            "API.ListenAddress is {listen}, a non-loopback address without mutual TLS, so others could spend \
+             the account's funds; set API.TLS.Enabled and API.TLS.ClientAuthRequired to true, or listen on \
+             127.0.0.1"
         );
         assembly.problem("API.ListenAddress", what);
     }
@@ -342,8 +343,8 @@ fn operations(assembly: &mut Assembly<'_>) -> Listener {
     let listen = assembly.listen("Operations.ListenAddress");
     if tls.is_none() && !listen.is_loopback() {
         assembly.warn(format!(
-            "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who reaches that address may \
-             read the account's balances, and change the logging spec"
+            "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who can reach \
+             that address can read the account's balances and change the logging spec"
         ));
     }
     Listener { listen, tls }

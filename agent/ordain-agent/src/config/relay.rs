@@ -138,7 +138,7 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
             ..BackEndSettings::new(url)
         };
         if let Err(error) = back_end.check_url() {
-            let form = "NAME=URL is expected, such as weather=http://127.0.0.1:8080";
+            let form = "expected NAME=URL, such as weather=http://127.0.0.1:8080";
             assembly.problem(
                 "Relay.Services",
                 format!("Relay.Services has '{}', but {error}; {form}", redact(text)),
@@ -163,8 +163,8 @@ fn lowest_prices(
         let price = text.split_once('=');
         let price = price.and_then(|(name, price)| Some((name.trim(), price.parse::<Amount>().ok()?)));
         let Some((name, price)) = price.filter(|(name, _)| !name.is_empty()) else {
-            let form = "SERVICE=ASSET=AMOUNT is expected, such as weather=eur=3";
-            assembly.problem(PATH, format!("{PATH} has '{text}', but {form}"));
+            let form = "expected SERVICE=ASSET=AMOUNT, such as weather=eur=3";
+            assembly.problem(PATH, format!("invalid entry '{text}' in {PATH}: {form}"));
             continue;
         };
         if let Some(service) = services.get_mut(name) {
@@ -214,7 +214,7 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
         let path = format!("Relay.{name}");
         let time = assembly.values.duration(&path);
         if time.is_zero() {
-            assembly.problem(&path, format!("{path} is 0, but a positive timeout is expected"));
+            assembly.problem(&path, format!("{path} must be greater than 0"));
         }
         time
     });
@@ -243,8 +243,9 @@ fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     }
     if !listen.is_loopback() {
         let what = format!(
-            "Relay.Gateway.ListenAddress is {listen}, where others could spend the account's money: listen \
-             on 127.0.0.1, and put an authenticating proxy in front of it if other machines need the service"
+            "Relay.Gateway.ListenAddress is {listen}, a non-loopback address, so others could spend the \
+             account's funds; listen on 127.0.0.1, and put an authenticating proxy in front of the gateway \
+             if other machines need the service"
         );
         assembly.problem("Relay.Gateway.ListenAddress", what);
     }
@@ -266,7 +267,7 @@ fn suppliers(assembly: &mut Assembly<'_>) -> Vec<Account> {
         match text.trim().parse() {
             Ok(account) => suppliers.push(account),
             Err(error) => {
-                let what = format!("Relay.Gateway.Suppliers has '{text}': {error}");
+                let what = format!("invalid entry '{text}' in Relay.Gateway.Suppliers: {error}");
                 assembly.problem("Relay.Gateway.Suppliers", what);
             }
         }
@@ -462,11 +463,11 @@ Relay:
             "Relay.Services has 'weather'",
             "Relay.Services has 'maps=ftp://maps'",
             "Relay.Services has 'routes=http://r/?…', but the URL has a query",
-            "Relay.LowestPrices has 'weather=much'",
+            "invalid entry 'weather=much' in Relay.LowestPrices",
             "Relay.LowestPrices lists tides",
-            "Relay.IdleTime is 0",
-            "others could spend the account's money",
-            "Relay.Gateway.Suppliers has 'shop': an account has 64 hexadecimal digits",
+            "Relay.IdleTime must be greater than 0",
+            "others could spend the account's funds",
+            "invalid entry 'shop' in Relay.Gateway.Suppliers: an account has 64 hexadecimal digits",
         ] {
             assert!(report.contains(part), "no {part:?} in {report}");
         }

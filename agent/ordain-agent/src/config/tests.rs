@@ -64,7 +64,10 @@ fn amounts_of_assets_are_read() {
     assert_eq!((channel.forward["eur"], channel.forward["points"]), (200, 10));
     assert_eq!(channel.hop_delta, Duration::from_mins(30));
     let report = problems("Channel: {Accept: [eur], Forward: ['eur=much']}");
-    for part in ["Channel.Accept has 'eur'", "Channel.Forward has 'eur=much'"] {
+    for part in [
+        "invalid entry 'eur' in Channel.Accept",
+        "invalid entry 'eur=much' in Channel.Forward",
+    ] {
         assert!(report.contains(part), "no {part:?} in {report}");
     }
 }
@@ -87,10 +90,10 @@ fn invalid_addresses_are_reported() {
     let text = "Channel: {ListenAddress: here, Partners: [south, 'a=b:1', 'a=c:1'], Guards: ['x:']}";
     let report = problems(text);
     for part in [
-        "Channel.ListenAddress is 'here'",
-        "Channel.Partners has 'south'",
+        "invalid value 'here' for Channel.ListenAddress",
+        "invalid entry 'south' in Channel.Partners",
         "Channel.Partners lists a twice",
-        "Channel.Guards has 'x:'",
+        "invalid entry 'x:' in Channel.Guards",
     ] {
         assert!(report.contains(part), "no {part:?} in {report}");
     }
@@ -100,14 +103,14 @@ fn invalid_addresses_are_reported() {
 fn non_loopback_api_requires_mutual_tls() {
     let address = "ListenAddress: '0.0.0.0:9050'";
     let report = problems(&format!("API: {{{address}}}"));
-    assert!(report.contains("spend the account's money"), "{report}");
+    assert!(report.contains("spend the account's funds"), "{report}");
     let pair = "Enabled: true, PrivateKey: k, Certificate: c";
     let report = problems(&format!("API: {{{address}, TLS: {{{pair}}}}}"));
     assert!(report.contains("API.TLS.ClientRootCAs is not set"), "{report}");
     let report = problems(&format!(
         "API: {{{address}, TLS: {{{pair}, ClientAuthRequired: false}}}}"
     ));
-    assert!(report.contains("spend the account's money"), "{report}");
+    assert!(report.contains("spend the account's funds"), "{report}");
     let config = parse(&format!(
         "API: {{{address}, TLS: {{{pair}, ClientRootCAs: [ca]}}}}"
     ));

@@ -52,7 +52,7 @@ pub(super) async fn cheat(
     let versions =
         versions.map_err(|_| Failure::new("timed out waiting for the payment channel's payout"))?;
     let [(shown, first), (refuted, answer), ..] = versions[..] else {
-        network.print("no guard responded, so the old state stands");
+        network.print("no guard responded, so the old state was not challenged");
         return Ok(false);
     };
     let text = format!(
@@ -78,7 +78,7 @@ pub(super) async fn send(
     let targets = file.targets()?;
     let (_, connection) = connect_first(&targets)
         .await
-        .map_err(|_| Failure::new("the node cannot be reached"))?;
+        .map_err(|_| Failure::new("cannot connect to the node"))?;
     let sent = submit_all(&connection, BroadcastOptions::default(), [envelope.bytes]).await;
     sent.map(drop).map_err(Failure::new)
 }

@@ -81,10 +81,7 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
     let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2", "--again"]);
     agents[1].kill();
     let (status, says) = waiting.finish();
-    assert!(
-        status == Some(1) && says.contains("before you repeat it"),
-        "{says}"
-    );
+    assert!(status == Some(1) && says.contains("before retrying"), "{says}");
 
     agents[1].launch();
     agents[1].wait_until_ready();

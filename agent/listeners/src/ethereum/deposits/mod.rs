@@ -277,8 +277,8 @@ impl<C: Chain> Deposits<C> {
         tracing::warn!("the chain was reorganised; rereading from block {first}");
         if self.reader.cursor().groups.is_empty() && first > self.first_block {
             tracing::error!(
-                "the reorganisation reaches back beyond block {first}, deeper than this agent can follow: \
-                 compare the contract's balance with the amount in circulation"
+                "the chain reorganisation extends below block {first}, which is deeper than this agent can \
+                 roll back; compare the contract's balance with the amount in circulation"
             );
         }
         self.keep_trail().await?;
@@ -374,8 +374,8 @@ impl<C: Chain> Deposits<C> {
             tracing::info!("the providers agree; reading deposits of {asset}");
         } else {
             tracing::warn!(
-                "no majority of the providers agrees on the latest blocks, so deposits of {asset} in them \
-                 are delayed; next: check the log for provider warnings, and add or replace providers"
+                "no majority of the providers agrees on the latest blocks, so recent deposits of {asset} are \
+                 delayed; next: check the log for provider warnings, and add or replace providers"
             );
         }
     }
@@ -386,7 +386,7 @@ fn warn_of(fault: &str) {
         tracing::warn!("{fault}");
     } else {
         tracing::warn!(
-            "{fault}{NEXT}no action is needed while deposits arrive; otherwise replace the provider"
+            "{fault}{NEXT}no action is needed as long as deposits are still credited; otherwise replace the provider"
         );
     }
 }

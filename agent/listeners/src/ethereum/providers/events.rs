@@ -102,11 +102,13 @@ async fn logs(
             log.address == contract && (next..=to).contains(&block)
         };
         if !some.iter().all(is_asked_for) {
-            return Err(wrong("it returned logs that were not requested"));
+            return Err(wrong("the response contains logs that were not requested"));
         }
         logs.extend(some);
         if logs.len() > LOGS_MAX {
-            return Err(ProviderError::Refused(format!("more than {LOGS_MAX} logs")));
+            return Err(ProviderError::Refused(format!(
+                "the response contains more than {LOGS_MAX} logs"
+            )));
         }
         next = to + 1;
     }
@@ -158,7 +160,7 @@ async fn event(provider: &Provider, log: &Log) -> Result<Option<ChainEvent>, Pro
         0
     };
     log.read(position)
-        .map_err(|_| wrong("it returned logs that the contract cannot have emitted"))
+        .map_err(|_| wrong("the response contains logs that the contract cannot have emitted"))
 }
 
 /// Returns the index of a log within its transaction, which is stable across reorganisations.
@@ -170,5 +172,5 @@ async fn position(provider: &Provider, log: &Log) -> Result<u32, ProviderError> 
     };
     let place = logs.iter().position(|other| other == log);
     let place = place.and_then(|place| u32::try_from(place).ok());
-    place.ok_or_else(|| wrong("the receipt of a transaction lacks one of its logs"))
+    place.ok_or_else(|| wrong("a log is missing from its transaction receipt"))
 }

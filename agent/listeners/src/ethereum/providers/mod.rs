@@ -69,7 +69,7 @@ fn trouble<T>(answers: Vec<Result<T, ProviderError>>) -> ProviderError {
     let mut errors: Vec<_> = answers.into_iter().filter_map(Result::err).collect();
     errors.sort_by_key(|trouble| !matches!(trouble, ProviderError::Refused(_)));
     let first = errors.into_iter().next();
-    first.unwrap_or_else(|| wrong("its response differs from the other providers'"))
+    first.unwrap_or_else(|| wrong("the response differs from those of the other providers"))
 }
 
 async fn balance(provider: &Provider, question: Value) -> Result<u64, ProviderError> {
@@ -203,7 +203,7 @@ impl Providers {
         let chain: U64 = provider.call("eth_chainId", json!([])).await?;
         if chain != U64::from(self.chain_id) {
             return Err(wrong(&format!(
-                "it serves chain {chain}, but the contract is on chain {}",
+                "the provider serves chain {chain}, but the contract is on chain {}",
                 self.chain_id
             )));
         }

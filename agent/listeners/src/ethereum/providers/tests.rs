@@ -187,7 +187,7 @@ async fn silent_provider_is_reported_and_delays_no_deposit() {
     let warnings = progress.warnings();
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(
-        warnings[0].contains("does not respond: timed out after "),
+        warnings[0].contains("is not responding: timed out after "),
         "{warnings:?}"
     );
 }

@@ -214,7 +214,7 @@ mod tests {
                 "{lines:?}"
             );
             assert_eq!(lines[1], "provider b is 40 blocks behind provider a");
-            assert_eq!(lines[2], "provider c does not respond: connection refused");
+            assert_eq!(lines[2], "provider c is not responding: connection refused");
         }
         health.note_heads(&[Ok(101), Ok(101), Ok(99)]);
         health.note_answers(
@@ -236,7 +236,7 @@ mod tests {
     fn new_fault_is_logged_immediately_and_only_once() {
         let mut health = ProvidersHealth::new(["a", "b"].map(str::to_owned).into());
         health.note_heads(&[Ok(100), silent()]);
-        let faults = ["provider b does not respond: connection refused"];
+        let faults = ["provider b is not responding: connection refused"];
         assert_eq!(health.news(), faults);
         assert_eq!(health.faults(), faults);
         assert!(health.news().is_empty() && health.report().is_empty());
@@ -287,7 +287,7 @@ mod tests {
             lines.extend(health.report());
         }
         let expected = [
-            "provider b does not respond: connection refused",
+            "provider b is not responding: connection refused",
             "provider b is 40 blocks behind provider a",
         ];
         assert_eq!(lines, expected.map(|line| Err(line.to_owned())));

@@ -255,9 +255,9 @@ impl Redeemer {
         if is_needed && !self.has_warned {
             self.has_warned = true;
             tracing::warn!(
-                "redemptions of {} need a signature from {}, but none of its ReleaseKeys matches the key \
-                 registered on the channel; next: add that key's file, or have the voters register another \
-                 key",
+                "redemptions of {} need a signature from {}, but no key in ReleaseKeys matches the key \
+                 registered on the channel; next: add the registered key's file to ReleaseKeys, or have the \
+                 voters register another key",
                 self.escrow.asset,
                 self.service.organisation
             );
@@ -384,7 +384,8 @@ fn release_call(open: &UnpaidRedemption, contract: &Contract) -> Option<Call> {
 }
 
 async fn contract(providers: &Providers) -> Result<Contract, ProviderError> {
-    let wrong = |_| ProviderError::Wrong("the address of the asset has no escrow contract".to_owned());
+    let wrong =
+        |_| ProviderError::Wrong("no escrow contract found at the asset's contract address".to_owned());
     let voters = providers.view(&abi::getVotersCall.abi_encode()).await?;
     let voters = abi::getVotersCall::abi_decode_returns(&voters).map_err(wrong)?;
     let number = providers.view(&abi::votersNumberCall.abi_encode()).await?;

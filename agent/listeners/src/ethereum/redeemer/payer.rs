@@ -61,8 +61,8 @@ pub(super) enum PayError {
     #[error("provider {0}")]
     Provider(#[from] ProviderError),
     #[error(
-        "pending transactions pay {0} wei per gas, and MaxFeePerGas allows no more; next: wait for the gas \
-         price to fall, or raise MaxFeePerGas"
+        "cannot raise the fee of pending transactions above {0} wei per gas because of MaxFeePerGas; next: \
+         wait for the gas price to fall, or raise MaxFeePerGas"
     )]
     TooExpensive(u64),
     #[error(transparent)]

@@ -70,10 +70,10 @@ impl ProviderError {
 impl fmt::Display for ProviderError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Silent(why) => write!(f, "does not respond: {why}"),
+            Self::Silent(why) => write!(f, "is not responding: {why}"),
             Self::Busy(rest) => write!(f, "is rate limited for {:.0}s", rest.as_secs_f64().ceil()),
-            Self::Refused(why) => write!(f, "refuses: {why}"),
-            Self::Behind => f.write_str("lacks blocks that others have"),
+            Self::Refused(why) => write!(f, "rejected the request: {why}"),
+            Self::Behind => f.write_str("is missing blocks that other providers have"),
             Self::Pruned => f.write_str("has pruned the history of old blocks"),
             Self::Wrong(why) => write!(f, "is unusable: {why}"),
         }
@@ -227,7 +227,7 @@ fn read(error: &TransportError) -> ProviderError {
             None if kind.is_backend_gone() => ProviderError::Silent("the connection was lost".to_owned()),
             None => ProviderError::Silent(words(&cause(kind))),
         },
-        _ => ProviderError::Wrong("its response does not match the request".to_owned()),
+        _ => ProviderError::Wrong("the response does not match the request".to_owned()),
     }
 }
 

@@ -10,7 +10,8 @@ use crate::config::ASSET_METADATA;
 /// Run a gateway that lets any HTTP client use another member's service, until Ctrl-C.
 ///
 /// Prints a URL on the agent's machine. The gateway signs requests to that URL and forwards them to the suppliers,
-/// which are paid per request. To run a gateway for the agent's whole lifetime, use the `Relay.Gateway` settings.
+/// which are paid per request. To keep a gateway running for as long as the agent runs, use the `Relay.Gateway`
+/// settings.
 ///
 /// The gateway pays in a single asset: the asset specified in the amount options or, by default, the first asset that
 /// the agent saw for the service.
@@ -81,10 +82,10 @@ fn check_service(name: &str, services: &[MeteredService]) -> Result<(), Failure>
     }
     let names: Vec<_> = services.iter().map(|service| service.name.as_str()).collect();
     let hint = match names[..] {
-        [] => "the seller must first define it with ordain-agent relay service set".to_owned(),
+        [] => "the seller must first define the service with ordain-agent relay service set".to_owned(),
         _ => format!("available services: {}", names.join(", ")),
     };
-    Err(Failure::new(format!("the channel has no service {name}")).hint(hint))
+    Err(Failure::new(format!("service {name} does not exist on the channel")).hint(hint))
 }
 
 #[cfg(test)]

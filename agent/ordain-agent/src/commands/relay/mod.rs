@@ -15,9 +15,9 @@ use crate::api::v1::{OfferRequest, StakeRequest};
 
 /// Sell a metered service to other members, or buy one from them.
 ///
-/// An application opens sessions with suppliers, and its agent signs each request. Suppliers claim the requests they
-/// served on the channel, and are paid unless they fail to prove them. The agent does all of this automatically. The
-/// `Relay` settings define the services that it supplies.
+/// An application opens sessions with suppliers, and its agent signs each request. Suppliers submit claims to the
+/// channel for the requests they served, and are paid unless they fail to prove a claim. The agent handles all of this
+/// automatically. The `Relay` settings define the services that the agent supplies.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent relay service list
@@ -31,7 +31,7 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 enum Action {
     Service(service::Args),
-    /// Announce that this member supplies a service, and at which URL.
+    /// Announce that this member supplies a service at the given URL.
     #[command(after_long_help = "Examples:
   ordain-agent relay offer weather https://relay.shop.example:9054
   ordain-agent relay offer model https://relay.shop.example:9054 --piece 64KB
@@ -50,7 +50,7 @@ enum Action {
         #[arg(long, conflicts_with = "url")]
         end: bool,
     },
-    /// Stake an amount: applications pay from it, and suppliers post it as collateral.
+    /// Stake funds. Applications pay for requests from their stake, and suppliers use theirs as collateral.
     ///
     /// A session reserves the application's entire unreserved stake, split equally among its suppliers. The unused part
     /// is released when the session is settled. A supplier needs one bond for each of its open sessions.
@@ -116,7 +116,7 @@ impl Args {
                 };
                 let taken = api.unstake(request).await.map_err(Failure::from);
                 let taken = taken.map_err(|failure| {
-                    failure.hint("ordain-agent relay status shows the unreserved stake")
+                    failure.hint("run ordain-agent relay status to see the unreserved stake")
                 })?;
                 Receipts::read(&taken).print(&message, result)
             }
@@ -146,8 +146,7 @@ async fn offer(
     let offered = api.offer(request).await.map_err(Failure::from);
     offered.map_err(|failure| {
         failure.hint(
-            "the service's bond must be staked first; ordain-agent relay service list shows the services and \
-             their bonds",
+            "stake the service's bond first; run ordain-agent relay service list to see the services and their bonds",
         )
     })?;
     output::result(message, &result)

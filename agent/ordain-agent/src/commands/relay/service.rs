@@ -35,7 +35,7 @@ pub(super) struct Args {
 enum Action {
     /// Set the price of a service. The first member to do so owns the service name.
     ///
-    /// Open sessions keep their price.
+    /// Price changes do not affect open sessions.
     #[command(after_long_help = "Example:
   ordain-agent relay service set weather eur --price 3 --bond 300")]
     Set {

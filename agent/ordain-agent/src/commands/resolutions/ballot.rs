@@ -75,7 +75,9 @@ pub(super) async fn body(
             let power = required("power", power)?;
             let join = ValidatorJoin {
                 power: power.parse().map_err(|_| {
-                    Failure::usage(format!("power is '{power}', but a whole number is expected"))
+                    Failure::usage(format!(
+                        "invalid value '{power}' for power: expected a whole number"
+                    ))
                 })?,
                 release_key: match key {
                     // An existing voter keeps its key.
@@ -106,7 +108,9 @@ pub(super) async fn body(
             let paid = RedemptionsPaid {
                 asset: required("asset", asset)?.to_owned(),
                 number: number.parse().map_err(|_| {
-                    Failure::usage(format!("number is '{number}', but a whole number is expected"))
+                    Failure::usage(format!(
+                        "invalid value '{number}' for number: expected a whole number"
+                    ))
                 })?,
             };
             Ok(paid.encode_to_vec())
@@ -114,7 +118,7 @@ pub(super) async fn body(
         _ => match words {
             [text] => Ok(bytes_of(text)),
             _ => Err(Failure::usage(format!(
-                "the body of {kind} must be a single argument; put it in quotes"
+                "the body of {kind} must be a single argument; enclose it in quotes"
             ))),
         },
     }
@@ -122,7 +126,8 @@ pub(super) async fn body(
 
 fn release_key(text: &str) -> Result<Bytes, Failure> {
     let key = parse_address(text);
-    let key = key.map_err(|error| Failure::usage(format!("release_key is '{text}', but {error}")))?;
+    let key =
+        key.map_err(|error| Failure::usage(format!("invalid value '{text}' for release_key: {error}")))?;
     Ok(Bytes::copy_from_slice(&key))
 }
 

@@ -29,7 +29,8 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List open resolutions and those this agent votes for, with cast votes, missing votes and time remaining.
+    /// List open resolutions and resolutions that this agent is voting for, with votes cast, votes missing and time
+    /// remaining.
     #[command(after_long_help = "Examples:
   ordain-agent resolutions list
   ordain-agent resolutions list --json | jq -r '.resolutions[] | select(.stage == \"open\") | .missing[]' | sort | uniq -c")]
@@ -118,7 +119,7 @@ impl Args {
                 };
                 api.take_back_vote(request).await?;
                 output::result(
-                    "the agent no longer votes for this resolution",
+                    "the agent has stopped voting for this resolution",
                     &json!({"id": what, "is_wanted": false}),
                 )
             }
@@ -135,7 +136,7 @@ impl Args {
                     return output::json(&json!({"value": value, "changes": found.changes}));
                 }
                 if found.changes == 0 {
-                    return Err(Failure::new(format!("the voters have never set {key}")));
+                    return Err(Failure::new(format!("key {key} has not been set by the voters")));
                 }
                 output::line(ballot::text_of(&found.value))
             }
@@ -207,7 +208,7 @@ fn show(resolution: &Resolution) -> Result<(), Failure> {
         let name = if resolution.stage() == Stage::Open {
             "votes expire in"
         } else {
-            "next try in"
+            "next attempt in"
         };
         lines.push((name, duration(resolution.left_ms)));
     }
@@ -242,7 +243,7 @@ async fn voters(api: &mut Votes, channel: String, json: bool) -> Result<(), Fail
     let rows = found.iter().map(|voter| {
         let remark = match (voter.power, voter.is_in_config) {
             (0, _) => "no longer votes",
-            (_, false) => "is not in the channel's config",
+            (_, false) => "not in the channel config",
             _ => "",
         };
         [
@@ -288,7 +289,7 @@ mod tests {
             ..resolution(Stage::Over)
         };
         assert_eq!(stage(&failed), "failed: no such parcel");
-        assert_eq!(stage(&resolution(Stage::Over)), "too few votes in time");
+        assert_eq!(stage(&resolution(Stage::Over)), "expired with too few votes");
         let value = to_json(&failed, false);
         assert_eq!((&value["stage"], &value["body"]), (&json!("over"), &Value::Null));
     }

@@ -24,11 +24,11 @@ pub(super) fn power(resolution: &Resolution) -> String {
 /// A resolution in the `Over` stage can be voted on again.
 pub(super) fn stage(resolution: &Resolution) -> String {
     match resolution.stage() {
-        Stage::New => "not in a block yet".to_owned(),
+        Stage::New => "not yet included in a block".to_owned(),
         Stage::Open => "open".to_owned(),
-        Stage::Over if resolution.failure.is_empty() => "too few votes in time".to_owned(),
+        Stage::Over if resolution.failure.is_empty() => "expired with too few votes".to_owned(),
         Stage::Over => format!("failed: {}", resolution.failure),
-        Stage::Done => format!("done in block {}", resolution.block),
+        Stage::Done => format!("executed in block {}", resolution.block),
     }
 }
 

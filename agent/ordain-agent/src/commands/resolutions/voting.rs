@@ -25,7 +25,7 @@ pub(super) async fn vote(
 ) -> Result<(), Failure> {
     let request = if words.is_empty() {
         if !what.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            let message = format!("{what} is not a resolution id; a new resolution needs a body");
+            let message = format!("{what} is not a resolution id; to create a resolution, specify a body");
             return Err(Failure::usage(message).hint("see ordain-agent resolutions vote --help for examples"));
         }
         VoteRequest {
@@ -68,7 +68,7 @@ fn is_settled(resolution: &Resolution) -> bool {
 fn outcome(resolution: &Resolution) -> String {
     let id = short(&resolution.id);
     match resolution.stage() {
-        Stage::Done => format!("{id} is {}", stage(resolution)),
+        Stage::Done => format!("{id} was {}", stage(resolution)),
         Stage::Open if resolution.has_voted => {
             let (power, missing) = (power(resolution), names(&resolution.missing));
             format!("voted for {id}: voting power {power}; missing: {missing}")
@@ -101,7 +101,10 @@ mod tests {
             outcome(&voted),
             "voted for 5f1c2a3b: voting power 2 of 3; missing: -"
         );
-        assert_eq!(outcome(&resolution(Stage::Done)), "5f1c2a3b is done in block 0");
+        assert_eq!(
+            outcome(&resolution(Stage::Done)),
+            "5f1c2a3b was executed in block 0"
+        );
     }
 
     #[test]

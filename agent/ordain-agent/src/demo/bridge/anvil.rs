@@ -61,8 +61,8 @@ fn missing(error: &io::Error) -> Failure {
     if error.kind() != io::ErrorKind::NotFound {
         return Failure::new(format!("cannot start {PROGRAM}: {error}"));
     }
-    let message = format!("{PROGRAM} is not on the PATH: this demo needs it to run a local Ethereum node");
-    Failure::new(message).hint("npm install --global @foundry-rs/anvil")
+    let message = format!("{PROGRAM} is not on the PATH; this demo requires it to run a local Ethereum node");
+    Failure::new(message).hint("install it with npm install --global @foundry-rs/anvil")
 }
 
 impl Anvil {
