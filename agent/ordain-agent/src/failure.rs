@@ -24,13 +24,13 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
 /// Converts an error status from the agent.
 pub(crate) fn status(status: &Status) -> Failure {
     let failure = match status.message() {
-        "" => Failure::new(format!("the agent ended the call ({})", status.code())),
+        "" => Failure::new(format!("the agent terminated the call ({})", status.code())),
         message => Failure::new(message),
     };
     match status.metadata().get(CODE).and_then(|code| code.to_str().ok()) {
-        Some("POOR") => failure.hint("ordain-agent balance shows the account's balances"),
+        Some("POOR") => failure.hint("run ordain-agent balance to see the account's balances"),
         Some("OLD_NUMBER") => failure.hint("another message from this account was ordered first; try again"),
-        Some("UNKNOWN") => failure.hint("ordain-agent asset list shows the assets of the channel"),
+        Some("UNKNOWN") => failure.hint("run ordain-agent asset list to see the channel's assets"),
         None if matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled) => {
             failure.hint("run ordain-agent doctor to diagnose the problem")
         }
@@ -44,7 +44,7 @@ fn settings(error: &SettingsError) -> Failure {
             "specify the file with --config, or omit that flag to use the defaults"
         }
         SettingsError::Yaml { .. } | SettingsError::Invalid { .. } => {
-            "docs/services/settings.md explains each key"
+            "see docs/services/settings.md for a description of each key"
         }
     };
     Failure::new(error).hint(hint)
@@ -53,14 +53,16 @@ fn settings(error: &SettingsError) -> Failure {
 fn connect(error: &ConnectError) -> Failure {
     let hint = match error {
         ConnectError::Tcp { .. } | ConnectError::Timeout { .. } => {
-            "is the agent running, and is this the address of its API (API.ListenAddress)? `ordain-agent` starts one"
+            "check that the agent is running and that this is its API address (API.ListenAddress); to start \
+             an agent, run `ordain-agent`"
         }
         ConnectError::Tls { .. } | ConnectError::Name(_) => {
             "check that --ca is the CA of the agent's certificate, and that the agent trusts your \
              certificate (API.TLS.ClientRootCAs)"
         }
         ConnectError::Http { .. } => {
-            "does the agent use TLS on this address (then pass --ca), or is another server listening there?"
+            "if the agent uses TLS on this address, pass --ca; otherwise check whether another server is \
+             listening there"
         }
     };
     Failure::new(error).hint(hint)
@@ -68,8 +70,8 @@ fn connect(error: &ConnectError) -> Failure {
 
 fn connection_file(error: &ConnectionFileError) -> Failure {
     Failure::new(error).hint(
-        "the connection file specifies the ordering channel's addresses and the identity to use; ordain \
-         network init creates one",
+        "the connection file specifies the ordering channel's addresses and the identity to use; run ordain \
+         network init to create one",
     )
 }
 
@@ -95,7 +97,7 @@ mod tests {
     #[test]
     fn status_without_message_still_yields_an_error_text() {
         let failure = status(&Status::new(Code::Cancelled, ""));
-        assert!(failure.to_string().contains("ended the call"), "{failure}");
+        assert!(failure.to_string().contains("terminated the call"), "{failure}");
         assert!(failure.next().unwrap().contains("doctor"));
     }
 }

@@ -15,7 +15,7 @@ const OTHERS_READ: u32 = 0o044;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeyFileError {
-    #[error("{} does not exist; `ordain-agent account` creates the account's key", .0.display())]
+    #[error("{} does not exist; run `ordain-agent account` to create the account key", .0.display())]
     Missing(PathBuf),
     #[error("{} does not contain an account key: expected one line of 64 hexadecimal digits", .0.display())]
     Malformed(PathBuf),

@@ -22,7 +22,7 @@ pub(crate) fn read_key(config: &Config) -> Result<AccountKey, Failure> {
             return Err(Failure::new(error));
         }
         Err(Failure::new(error)
-            .hint("put a readable key file at that path, such as account.key from a backup"))
+            .hint("restore a readable key file to that path, for example account.key from a backup"))
     })?;
     check(config, Some(key.account()))?;
     Ok(key)
@@ -46,8 +46,8 @@ fn check_folder(folder: &Path, key_file: &Path, account: Option<Account>) -> Res
     let (folder, key_file, owner) = (folder.display(), key_file.display(), owner.with_checksum());
     let what = format!("the records in {folder} belong to account {owner}, but {key_file} {found}");
     Err(Failure::new(what).hint(format!(
-        "copy account.key from a backup to {key_file}. To abandon that account and its funds and start a new \
-         one, move {folder} away"
+        "copy account.key from a backup to {key_file}. To abandon that account and its funds and create a \
+         new account, move {folder} elsewhere"
     )))
 }
 

@@ -39,24 +39,24 @@ pub(crate) fn refuse_because(code: Code, reason: Option<&str>) -> Status {
         ),
         Code::Poor => (
             Grpc::FailedPrecondition,
-            "insufficient free balance, or the issuer's limit is reached",
+            "insufficient available balance, or the issuer's limit has been reached",
         ),
         Code::Early => (Grpc::FailedPrecondition, "the message arrived too early"),
         Code::Late => (Grpc::FailedPrecondition, "the message arrived too late"),
         Code::Unknown => (
             Grpc::NotFound,
-            "the message refers to an asset, service or other object that the channel does not have",
+            "the message refers to an asset, service or other object that does not exist on the channel",
         ),
         Code::Panic => (Grpc::Internal, "the module panicked while processing the message"),
-        Code::OldNumber => (
-            Grpc::Aborted,
-            "the message does not have the next sequence number",
-        ),
+        Code::OldNumber => (Grpc::Aborted, "the message has an unexpected sequence number"),
         Code::NoRequest => (
             Grpc::FailedPrecondition,
             "no authorized party has requested to close the payment channel",
         ),
-        Code::NoMoves => (Grpc::FailedPrecondition, "no move is possible"),
+        Code::NoMoves => (
+            Grpc::FailedPrecondition,
+            "no further state transition is possible",
+        ),
     };
     let mut metadata = MetadataMap::new();
     if let Ok(name) = code.to_string().parse() {

@@ -53,7 +53,7 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<SignedSetup, YamlError> {
         file: file.to_owned(),
         line: None,
         path: String::new(),
-        fault: YamlFault::Value("is empty; ordain-agent setup make prints a first draft".to_owned()),
+        fault: YamlFault::Value("is empty; run ordain-agent setup make to generate a draft".to_owned()),
     })?;
     check_keys(&root, &KEYS)?;
     let sequence = number(&required(&root, "sequence")?)?;
@@ -350,7 +350,7 @@ fn signature(about: &Cursor<'_>) -> Result<IdentitySignature, YamlError> {
     let bytes = |key: &str| -> Result<Bytes, YamlError> {
         let value = required(about, key)?;
         let decoded = STANDARD.decode(text(&value)?);
-        Ok(decoded.map_err(|_| value.wrong("is not base64"))?.into())
+        Ok(decoded.map_err(|_| value.wrong("is not valid base64"))?.into())
     };
     Ok(IdentitySignature {
         signature_header: bytes("signer")?,

@@ -12,13 +12,14 @@ use state::store::StoreError;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PaymentError {
     /// This agent has no such payment channel.
-    #[error("there is no payment channel {id}; run `payment list` to see the existing ones")]
+    #[error("there is no payment channel {id}; run `payment list` to see the existing payment channels")]
     Unknown {
         /// The requested ID.
         id: String,
     },
     #[error(
-        "the agent of member {name} is not connected; start it, and add its address to the settings if it is missing"
+        "the agent of member {name} is not connected; start that agent, and add its address to the settings \
+         if it is missing"
     )]
     NoPartner {
         /// The requested name.
@@ -50,14 +51,15 @@ pub enum PaymentError {
     Unchecked,
     /// The records were an old copy.
     #[error(
-        "this agent is running on a backup or an old copy of its records, so it has stopped signing in this \
-         payment channel and will close it with the newest state; run `payment open` to open a new one"
+        "this agent is running on a backup or an old copy of its records, so it has stopped signing updates \
+         to this payment channel and will close it with the newest state; run `payment open` to open a new \
+         one"
     )]
     OldCopy,
     /// The partner is connected to another agent with the same account.
     #[error(
-        "another agent with the key of this account is connected to the partner from {address}, so this \
-         agent cannot pay; stop the agent that runs on copied data"
+        "another agent with this account's key is connected to the partner from {address}, so this agent \
+         cannot make payments; stop the agent that is running on copied data"
     )]
     OtherAgent {
         /// The remote address of the other agent.
@@ -84,7 +86,7 @@ pub enum PaymentError {
     /// Sub-channels have to be settled first.
     #[error("the payment channel has sub-channels; settle them first")]
     HasSubs,
-    #[error("the channel has no asset {name}; run `asset list` to see the existing ones")]
+    #[error("the channel has no asset {name}; run `asset list` to see the available assets")]
     NoAsset {
         /// The requested name.
         name: String,
@@ -148,7 +150,7 @@ fn forward_limit(asset: &str, most: u64) -> String {
             "no {asset}; choose another route, or have that member add {asset}=AMOUNT to its Channel.Forward"
         );
     }
-    format!("at most {most} {asset}; choose another route, or pay in parts")
+    format!("at most {most} {asset}; choose another route, or split the payment")
 }
 
 impl fmt::Display for Verdict {
@@ -179,9 +181,9 @@ mod tests {
             let asset = "eur".to_owned();
             PaymentError::TooMuch { asset, most }.to_string()
         };
-        assert!(message(500).ends_with("at most 500 eur; choose another route, or pay in parts"));
+        assert!(message(500).ends_with("at most 500 eur; choose another route, or split the payment"));
         let nothing = message(0);
         assert!(nothing.contains("eur=AMOUNT to its Channel.Forward"), "{nothing}");
-        assert!(!nothing.contains("in parts"), "{nothing}");
+        assert!(!nothing.contains("split the payment"), "{nothing}");
     }
 }

@@ -29,7 +29,7 @@ impl fmt::Display for ReplicaFault {
         f.write_str(match self {
             Self::Difference => "the agent's state differs from that of most other agents",
             Self::Stuck => "the agent cannot read the next block of the ordering channel",
-            Self::Outdated => "the agent has not received a block from the ordering channel for too long",
+            Self::Outdated => "the agent has not received a recent block from the ordering channel",
             Self::FastClock => "the ordering channel's clock runs faster than the local clock",
         })
     }

@@ -98,13 +98,13 @@ impl Instances {
             return;
         }
         let outcome = if other.is_refused {
-            "the partner keeps that connection, so this agent cannot pay the partner"
+            "the partner kept the other agent's connection, so this agent cannot pay the partner"
         } else {
-            "the partner keeps this agent's connection"
+            "the partner kept this agent's connection"
         };
         tracing::error!(
-            "another agent with the key of this account has connected to the partner {partner} from {}; \
-             {outcome}. Stop the agent that runs on copied data",
+            "another agent with this account's key has connected to the partner {partner} from {}; \
+             {outcome}. Stop the agent that is running on copied data",
             other.address
         );
     }

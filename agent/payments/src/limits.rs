@@ -66,7 +66,7 @@ impl Payments {
         params: &Params,
     ) -> Result<(), String> {
         let [of_one, of_all] = self.taken(from, organisation);
-        let who = ["this organisation has opened", "others have opened"];
+        let who = ["this organisation has opened", "other members have opened"];
         for (index, taken) in [&of_one, &of_all].into_iter().enumerate() {
             let (who, unopened_max, channels_max) = (who[index], UNOPENED_MAX[index], CHANNELS_MAX[index]);
             if taken.unopened >= unopened_max {
@@ -77,7 +77,7 @@ impl Payments {
             }
             if taken.channels >= channels_max {
                 return Err(format!(
-                    "the agent has reached its limit of {channels_max} payment channels that {who}; finish \
+                    "the agent has reached its limit of {channels_max} payment channels that {who}; close \
                      some of those channels"
                 ));
             }
@@ -91,7 +91,7 @@ impl Payments {
                 if *amount > 0 && has.saturating_add(*amount) > limit {
                     return Err(format!(
                         "the agent has deposited {has} {asset} into payment channels that {who}, and its \
-                         limit is {limit}; finish one of those channels, request a smaller deposit, or wait \
+                         limit is {limit}; close one of those channels, request a smaller deposit, or wait \
                          20 minutes for any unopened channel to expire"
                     ));
                 }
@@ -147,8 +147,8 @@ impl Payments {
         }
         let seconds = |beats: u64| beats.saturating_mul(setup.interval_ms).div_ceil(1000);
         Err(format!(
-            "the window is {} s, but this member accepts windows of {} to {} s (Channel.ShortestWindow and \
-             Channel.LongestWindow)",
+            "the dispute window is {} s, but this member accepts windows of {} to {} s \
+             (Channel.ShortestWindow and Channel.LongestWindow)",
             seconds(params.window),
             seconds(shortest),
             seconds(longest)

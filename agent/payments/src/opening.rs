@@ -95,7 +95,7 @@ impl Payments {
                     self.withdraw(
                         partner,
                         &id,
-                        &format!("the ordering channel rejected the opening with code {code}"),
+                        &format!("the ordering channel rejected the request to open the payment channel with code {code}"),
                     )
                     .await;
                 }
@@ -106,7 +106,7 @@ impl Payments {
                 Err(PaymentError::Declined(reason))
             }
             _ => {
-                let reason = "no response within the timeout";
+                let reason = "timed out waiting for a response";
                 self.withdraw(partner, &id, reason).await;
                 Err(PaymentError::Declined(reason.to_owned()))
             }
@@ -334,7 +334,8 @@ impl Payments {
         });
         if params.open_until > farthest.map_err(|error| error.to_string())? {
             return Err(
-                "the deadline for opening the payment channel must be at most 20 minutes away".to_owned(),
+                "the deadline for opening the payment channel must be at most 20 minutes in the future"
+                    .to_owned(),
             );
         }
         Ok(())

@@ -94,11 +94,11 @@ impl Payments {
         }
         if self.0.unknown_channels == UnknownChannels::Leave {
             let id = hex::encode(&id);
-            tracing::info!("payment channel {id}: the agent has no record of it; ignoring it");
+            tracing::info!("ignoring payment channel {id}: the agent has no record of it");
             return Ok(());
         }
         tracing::warn!(
-            "payment channel {}: the agent has no record of it; closing it",
+            "closing payment channel {}: the agent has no record of it",
             hex::encode(&id)
         );
         let partner = params.account(other(part));

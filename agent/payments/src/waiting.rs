@@ -41,7 +41,7 @@ impl Payments {
             return Some(format!("{partner} has not responded to the offer yet"));
         }
         if !handle.is_open.load(Ordering::Relaxed) && handle.added.elapsed() > BLOCK_TIME {
-            return Some("the payment channel is not in a block yet".to_owned());
+            return Some("the payment channel has not been included in a block yet".to_owned());
         }
         let why = self.gate().check_within(handle.window).err()?;
         Some(format!("this agent has paused signing: {why}"))

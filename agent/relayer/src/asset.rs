@@ -33,13 +33,14 @@ pub struct Amount {
 /// The text is not an [`Amount`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "expected ASSET=AMOUNT with a whole number of the asset's unit, such as eur=250 for 2.50 if the unit is 0.01"
+    "expected ASSET=AMOUNT, where AMOUNT is an integer in the asset's unit, such as eur=250 for 2.50 if the \
+     unit is 0.01"
 )]
 pub struct AmountError;
 
 /// Amounts that apply to the same service specify two different assets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the amounts name both {0} and {1}, but a service is paid in one asset")]
+#[error("the amounts specify both {0} and {1}, but a service must be paid in a single asset")]
 pub struct MixedAssets(String, String);
 
 impl FromStr for Amount {
@@ -171,7 +172,7 @@ impl ServiceAsset {
         };
         let record = (self.0.key.clone(), Some(asset.clone().into_bytes()));
         self.0.records.write(Writes::from([record])).await?;
-        tracing::info!("amounts for the service {service} that do not specify an asset are bound to {asset}");
+        tracing::info!("using asset {asset} for amounts of service {service} that do not specify an asset");
         self.0.bound.get_or_init(|| asset);
         Ok(())
     }

@@ -406,7 +406,7 @@ Relay:
     fn malformed_amounts_and_mixed_assets_are_reported() {
         let report = problems("Relay: {Gateway: {HighestPrice: eur=5, Stake: gold=9, ChallengeAbove: 2.50}}");
         for part in [
-            "name both eur and gold",
+            "specify both eur and gold",
             "Relay.Gateway.ChallengeAbove is '2.50', but ASSET=AMOUNT",
         ] {
             assert!(report.contains(part), "no {part:?} in {report}");

@@ -75,7 +75,8 @@ pub(crate) struct Args {
     /// Demonstrate deposits from and withdrawals to Ethereum instead. Requires anvil, a local Ethereum node.
     #[arg(long, conflicts_with = "payments")]
     bridge: bool,
-    /// Exchange euros on one channel for dollars on another instead, while one partner cheats and the other is offline.
+    /// Demonstrate a swap instead: exchange euros on one channel for dollars on another, while one partner cheats and
+    /// the other is offline.
     #[arg(long, conflicts_with_all = ["payments", "bridge", "relay"])]
     swap: bool,
 }
@@ -125,8 +126,8 @@ fn explain(error: &NodeError) -> Failure {
     let failure = Failure::new(error);
     match (error, error.log()) {
         (NodeError::Start { .. }, _) => failure.hint(
-            "the demo needs the orderer binary next to this one or on the PATH; to build it from source: \
-             cargo build --release --bin orderer",
+            "the demo requires the orderer binary in the same folder as ordain-agent or on the PATH; to \
+             build it from source, run cargo build --release --bin orderer",
         ),
         (_, Some(log)) => failure.append(&format!(":\n{}", log.lines.join("\n"))),
         _ => failure,

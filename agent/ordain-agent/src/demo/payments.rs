@@ -68,7 +68,7 @@ impl PaymentsDemo {
         let are_right = report::balances(&expected).await?;
         if are_right && is_refuted {
             self.network
-                .print("every balance is right, and the old state was refuted");
+                .print("every balance is correct, and the old state was refuted");
             return Ok(());
         }
         Err(Failure::new(

@@ -99,7 +99,7 @@ pub(super) async fn run(network: DemoNetwork, difficulty: u64) -> Result<(), Fai
     network.print("both members withdraw their stakes");
     let are_right = report::balances(&[(&customer, MONEY - cost), (&shop, MONEY + cost)]).await?;
     if are_right && is_good {
-        network.print("every balance is right, and the shop proved all challenged requests");
+        network.print("every balance is correct, and the shop proved all challenged requests");
         return Ok(());
     }
     Err(Failure::new(
@@ -129,7 +129,7 @@ async fn run_session(
     send_requests(gateway).await?;
     let rate = REQUESTS * 1000 / millis(began.elapsed()).max(1);
     let text = format!(
-        "its application sends {} requests at {} per second, and every request and response is signed",
+        "the customer's application sends {} requests at {} per second, and every request and response is signed",
         HumanCount(REQUESTS),
         HumanCount(rate)
     );
@@ -295,7 +295,8 @@ async fn follow(network: &DemoNetwork, bank: &Member, mut next: u64) -> Result<(
                 }
                 Some(EventKind::Answered(_)) => {
                     was_shown = true;
-                    network.print("the shop proves them, each with the customer's signature");
+                    network
+                        .print("the shop proves the challenged requests, each with the customer's signature");
                 }
                 Some(EventKind::Settled(settled)) => return Ok((settled, was_shown)),
                 Some(EventKind::Opened(_)) | None => {}

@@ -152,10 +152,10 @@ impl SwapDemo {
         };
         until("the guard refutes the old state", is_refuted).await?;
         self.print(
-            "the bank's agent acts as the shop's guard: now both channels have the state after the exchange",
+            "the bank's agent acts as the shop's guard: both channels now have the post-exchange state",
         );
         let _shop = self.start(SHOP).await?;
-        self.print("the shop's agent is back online, and only has to wait for the dispute window");
+        self.print("the shop's agent is back online, and only has to wait for the dispute window to end");
         let is_paid = || bank.on_ledgers(&id).iter().all(|channel| channel.is_closed);
         until("both channels pay out", is_paid).await?;
         self.report(&bank)
@@ -209,7 +209,7 @@ impl SwapDemo {
             }
         });
         let id = opened.await?.map_err(Failure::new)?;
-        self.print("both deposit their whole balance into one swap channel");
+        self.print("the customer and the shop deposit their entire balances into one swap channel");
         Ok(id)
     }
 
@@ -284,7 +284,7 @@ impl SwapDemo {
                 money(1, *right)
             )));
         }
-        self.print("every balance is right on both channels");
+        self.print("every balance is correct on both channels");
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn redemption(setup: &Setup, request: &RedeemRequest) -> Result<(), S
     } = request;
     let smallest = asset::smallest_redemption(setup, asset);
     if *amount < smallest {
-        return Err(format!("the smallest redemption of {asset} is {smallest}"));
+        return Err(format!("the minimum redemption amount for {asset} is {smallest}"));
     }
     let mut contracts = setup.assets.iter().filter_map(|known| match &known.source {
         Some(Source::Outside(outside)) => Some((&known.name, &outside.contract)),
@@ -28,10 +28,10 @@ pub(super) fn redemption(setup: &Setup, request: &RedeemRequest) -> Result<(), S
     if !contracts.clone().any(|(name, _)| name == asset) {
         return Ok(());
     }
-    let address = parse_address(to).map_err(|error| format!("to is '{to}', but {error}"))?;
+    let address = parse_address(to).map_err(|error| format!("invalid `to` address '{to}': {error}"))?;
     if contracts.any(|(_, contract)| contract[..] == address) {
         return Err(format!(
-            "to is '{to}', which is the escrow contract itself; it does not accept payouts"
+            "invalid `to` address '{to}': this is the escrow contract itself, which does not accept payouts"
         ));
     }
     Ok(())
@@ -51,7 +51,8 @@ pub(super) fn envelope_limit(limit: u32) -> Result<(), String> {
 /// Returns the advice for an envelope limit that is too low.
 pub(super) fn raise_envelope_limit() -> String {
     format!(
-        "raise absolute_max_bytes: ordain config set-batch --absolute-bytes {ENVELOPE_BYTES_MAX}, or more"
+        "increase absolute_max_bytes to at least {ENVELOPE_BYTES_MAX}: ordain config set-batch \
+         --absolute-bytes {ENVELOPE_BYTES_MAX}"
     )
 }
 
@@ -86,9 +87,9 @@ pub(super) fn setup(member: &Member, signed: &SignedSetup) -> Result<(), Status>
     let is_next = next.from_block <= position.height + 1;
     if let Some(FoldError::NoRules { module, version, .. }) = member.missing(&next).filter(|_| is_next) {
         return Err(failed(format!(
-            "the setup names version {version} of `{module}`, which this agent does not have, and would halt \
-             the agent at the next block; next: correct the version, upgrade every member to a binary that \
-             supports it, or choose a later from_block to leave time for the upgrade"
+            "the setup requires version {version} of `{module}`, which this agent does not support, so the \
+             agent would halt at the next block; next: correct the version, upgrade every member to a binary \
+             that supports it, or choose a later from_block to leave time for the upgrade"
         )));
     }
     let read = member.replica().read(|state| {
@@ -107,8 +108,8 @@ pub(super) fn setup(member: &Member, signed: &SignedSetup) -> Result<(), Status>
     }
     if let Some(name) = unknown.filter(|_| has_new_rules) {
         return Err(failed(format!(
-            "the setup names {name}, but no organisation of the channel has this MSP id; next: correct it, \
-             delete the signatures key and have all administrators sign again"
+            "the setup refers to {name}, but no organisation of the channel has this MSP id; next: correct \
+             the id, delete the signatures key and have all administrators sign again"
         )));
     }
     let Some(money) = money else {
@@ -176,7 +177,11 @@ mod tests {
             (100, GOOD.replace("6053", "6063"), "checksum"),
             (100, contract, "the escrow contract itself"),
             (100, zero, "zero address"),
-            (99, GOOD.to_owned(), "the smallest redemption of eth is 100"),
+            (
+                99,
+                GOOD.to_owned(),
+                "the minimum redemption amount for eth is 100",
+            ),
         ] {
             let error = redeem("eth", amount, &to).unwrap_err();
             assert!(error.contains(expected), "{error}");

@@ -60,7 +60,8 @@ pub(super) fn warnings(place: &str, contracts: &[OpenContract]) -> Vec<Finding> 
             format!(" within {}", duration(millis(left)))
         });
         let what = format!("{amount} {asset} must be claimed{until}: {}", contract.next);
-        let next = "keep the agent running; it claims the funds automatically. ordain-agent payment contracts shows the progress";
+        let next = "keep the agent running; it claims the funds automatically. Run ordain-agent payment contracts to \
+             see the progress";
         Finding::warning(place, what, next)
     });
     warnings.collect()

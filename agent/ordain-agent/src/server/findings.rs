@@ -129,7 +129,7 @@ impl Snapshot {
         let mut findings = vec![self.position(&place), self.trust(&place)];
         findings.extend(self.disk.as_ref().map(|reason| {
             let what = format!("the agent cannot write its files, so its payments are blocked: {reason}");
-            let next = "free up space on the disk or repair it; the agent resumes automatically";
+            let next = "free up disk space or repair the disk; the agent resumes automatically";
             Finding::problem(&place, what, next)
         }));
         findings.extend(self.hsm.as_ref().map(|fault| {
@@ -153,8 +153,8 @@ impl Snapshot {
         findings.extend(self.setup(&place));
         findings.extend(self.unknown_name.as_ref().map(|name| {
             let what = format!(
-                "the setup names {name}, but no organisation of the channel has this MSP id: its votes and \
-                 ticks do not count, so the other organisations decide alone"
+                "the setup refers to {name}, but no organisation of the channel has this MSP id: its votes \
+                 and ticks are not counted, so only the other organisations decide"
             );
             let next = "if the MSP id is mistyped, have the administrators sign a setup with the correct id";
             Finding::warning(&place, what, next)
@@ -173,7 +173,7 @@ impl Snapshot {
                 .map(|reason| Finding::warning(&place, reason, checks::raise_envelope_limit())),
         );
         findings.extend(self.refusals.iter().map(|refusal| {
-            let what = format!("the orderers reject a message from this agent: {refusal}");
+            let what = format!("the orderers are rejecting a message from this agent: {refusal}");
             let next = "the agent retries automatically; check the identity in the connection file";
             Finding::warning(&place, what, next)
         }));
@@ -192,11 +192,11 @@ impl Snapshot {
             .as_ref()
             .filter(|_| behind > 0 || self.gate.is_some());
         if let Some(trouble) = trouble {
-            let what = format!("the agent is stalled at {height} blocks: {trouble}");
+            let what = format!("the agent is stalled at height {height}: {trouble}");
             return Finding::problem(place, what, orderers::advice(trouble));
         }
         if let Some(reason) = &self.no_orderer {
-            let what = format!("the agent has {height} blocks, and no orderer responds: {reason}");
+            let what = format!("the agent has {height} blocks, and no orderer is responding: {reason}");
             return Finding::problem(place, what, orderers::advice(reason));
         }
         match &self.gate {
@@ -211,10 +211,10 @@ impl Snapshot {
     /// Describes the trust model. Informational only.
     fn trust(&self, place: &str) -> Finding {
         let what = match self.consensus.as_str() {
-            "BFT" => "most orderers must sign a block".to_owned(),
+            "BFT" => "each block must be signed by a quorum of orderers".to_owned(),
             other => format!(
                 "a single orderer's signature makes a block valid (consensus type {other}), so members must \
-                 trust every orderer operator; type BFT requires most orderers to sign"
+                 trust every orderer operator; type BFT requires signatures from a quorum of orderers"
             ),
         };
         Finding::ok(place, what)
@@ -222,7 +222,7 @@ impl Snapshot {
 
     fn setup(&self, place: &str) -> Option<Finding> {
         let what = "there is no setup, so there are no assets and no payments yet";
-        let next = "ordain-agent setup make prints a draft setup for the administrators to sign";
+        let next = "run ordain-agent setup make to generate a draft setup for the administrators to sign";
         (!self.has_setup && self.behind() == 0).then(|| Finding::warning(place, what, next))
     }
 
@@ -244,8 +244,9 @@ impl Snapshot {
             "the channel's clock has been stalled for {} s, and a deadline depends on it",
             self.owed.as_secs()
         );
-        let next = "more than half of the ticker organisations need a running agent with the role that the setup names; \
-             ordain-agent setup show lists them (if it lists none, the orderer organisations tick)";
+        let next = "more than half of the ticker organisations must run an agent with the role specified in the setup; \
+             run ordain-agent setup show to list them (if none are listed, the orderer organisations are the \
+             tickers)";
         (self.owed > time_max).then(|| Finding::problem(place, what, next))
     }
 }
@@ -253,26 +254,26 @@ impl Snapshot {
 fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
     let (what, next) = match closed {
         Closed::FastClock => (
-            "the channel's clock runs faster than its interval, so dispute windows end early; the agent \
-             refutes old states but accepts no payments"
+            "the channel's clock runs faster than its configured interval, so dispute windows end early; the \
+             agent still refutes old states but is not accepting payments"
                 .to_owned(),
-            "only a majority of the ticker organisations can speed up the clock; ordain-agent setup show \
-             lists them (if it lists none, the orderer organisations tick). If the clock stays fast, close \
-             the payment channels",
+            "only a majority of the ticker organisations can speed up the clock; run ordain-agent setup show \
+             to list them (if none are listed, the orderer organisations are the tickers). If the problem \
+             persists, close the payment channels",
         ),
         Closed::Behind { blocks } => (
             format!(
-                "the agent has {height} blocks, {blocks} fewer than the orderers, and accepts no payments"
+                "the agent has {height} blocks, {blocks} fewer than the orderers, and is not accepting payments"
             ),
             "wait; if the agent does not catch up, run ordain doctor to check the orderers",
         ),
         Closed::CannotSubmit(reason) => (
-            format!("the agent accepts no payments because it cannot send messages to the channel: {reason}"),
+            format!("the agent is not accepting payments because it cannot send messages to the channel: {reason}"),
             "check the identity in the connection file: its certificate, its HSM, and its permission to \
              write to the channel",
         ),
         Closed::Difference | Closed::Stuck => (
-            format!("the agent has {height} blocks and accepts no payments: {closed}"),
+            format!("the agent has {height} blocks and is not accepting payments: {closed}"),
             "see the other findings and the agent's log",
         ),
         _ => (
@@ -285,7 +286,7 @@ fn gate_closed(place: &str, height: u64, closed: &Closed) -> Finding {
 
 fn missing_role(place: &str, name: &str) -> Finding {
     let what = format!(
-        "the setup names {name}, but this agent's identity lacks that role: its ticks or votes do not count"
+        "the setup requires {name}, but this agent's identity lacks that role, so its ticks or votes are not counted"
     );
     let next = "use an identity with that role in the connection file, or have the administrators sign a setup without \
          the role. No action is needed if another agent of the organisation has the role";
@@ -294,7 +295,7 @@ fn missing_role(place: &str, name: &str) -> Finding {
 
 fn unknown_guarded(place: &str, name: &str) -> Finding {
     let what = format!(
-        "Channel.GuardFor names {name}, but no organisation of the channel has this MSP id, so the entry has no effect"
+        "Channel.GuardFor lists {name}, but no organisation of the channel has this MSP id, so the entry has no effect"
     );
     let next = "if the MSP id is mistyped, correct it and restart the agent; if that organisation has left, remove the entry";
     Finding::warning(place, what, next)
@@ -317,8 +318,8 @@ fn differs(place: &str, difference: &Difference) -> Finding {
          {first} and {last}",
         difference.module
     );
-    let next = "compare the agents' versions, then run ordain-agent state rebuild and restart this agent. It signs no \
-         payments until the states match";
+    let next = "compare the agents' versions, then run ordain-agent state rebuild and restart this agent. The agent \
+         will not sign payments until the states match";
     Finding::problem(place, what, next)
 }
 
@@ -330,13 +331,13 @@ fn wrong_sum(place: &str, sum: &WrongSum) -> Finding {
 
 fn restored(place: &str, partner: &str) -> Finding {
     let what = format!(
-        "a payment channel with {partner} comes from a backup, or has no local record; it will be closed as \
-         soon as the partner or a guard provides its latest state"
+        "a payment channel with {partner} was restored from a backup or has no local record; it will be \
+         closed as soon as the partner or a guard provides its latest state"
     );
     let next = format!(
-        "start the partner or a guard, and check their addresses in the settings; if the latest state is \
-         lost, ordain-agent payment close {partner} --from-backup closes the payment channel with the state \
-         from the backup, and payments received since then are lost"
+        "start the partner's agent or a guard, and check their addresses in the settings; if the latest \
+         state is lost, run ordain-agent payment close {partner} --from-backup to close the payment channel \
+         with the state from the backup, which forfeits any payments received since the backup"
     );
     Finding::warning(place, what, next)
 }
@@ -401,7 +402,7 @@ mod tests {
         };
         let (severity, text) = worst(&mistyped);
         assert_eq!(severity, Severity::Warning);
-        assert!(text.contains("the setup names ShpoMSP"), "{text}");
+        assert!(text.contains("the setup refers to ShpoMSP"), "{text}");
     }
 
     #[test]
@@ -475,9 +476,17 @@ mod tests {
         for (snapshot, severity, text) in [
             (narrow, Severity::Warning, "would never be ordered"),
             (made_up, Severity::Problem, "stakes hold 7 eur, expected 5"),
-            (fast, Severity::Problem, "clock runs faster than its interval"),
+            (
+                fast,
+                Severity::Problem,
+                "clock runs faster than its configured interval",
+            ),
             (stopped, Severity::Problem, "no rules for `votes`"),
-            (alone, Severity::Problem, "no orderer responds: 127.0.0.1:7050"),
+            (
+                alone,
+                Severity::Problem,
+                "no orderer is responding: 127.0.0.1:7050",
+            ),
             (behind, Severity::Problem, "490 fewer than the orderers"),
             (full, Severity::Problem, "its payments are blocked: no space left"),
             (
@@ -485,7 +494,7 @@ mod tests {
                 Severity::Problem,
                 "module asset differs from that of most other agents; it diverged between blocks 3 and 7",
             ),
-            (old, Severity::Warning, "from block 20 on"),
+            (old, Severity::Warning, "from block 20 onwards"),
             (still, Severity::Problem, "been stalled for 180 s"),
             (bare, Severity::Warning, "there is no setup"),
             (
@@ -494,7 +503,11 @@ mod tests {
                 "payment channel apps compute different balances",
             ),
             (refused, Severity::Warning, "FORBIDDEN"),
-            (restored, Severity::Warning, "with shop comes from a backup"),
+            (
+                restored,
+                Severity::Warning,
+                "with shop was restored from a backup",
+            ),
         ] {
             let (found, what) = worst(&snapshot);
             assert_eq!(found, severity, "{what}");

@@ -63,10 +63,14 @@ impl Metrics {
             ),
             received: registry.counters(
                 "ordain.agent.payments_received",
-                "Payments that partners made to this agent.",
+                "Payments received from partners.",
                 CHANNEL,
             ),
-            height: gauges(registry, "ordain.agent.height", "Blocks that the agent has read."),
+            height: gauges(
+                registry,
+                "ordain.agent.height",
+                "Number of blocks read by the agent.",
+            ),
             beat: gauges(
                 registry,
                 "ordain.agent.beat",
@@ -75,12 +79,12 @@ impl Metrics {
             behind: gauges(
                 registry,
                 "ordain.agent.blocks_behind",
-                "Blocks that the orderers have and the agent has not read.",
+                "Number of blocks by which the agent lags behind the orderers.",
             ),
             open: gauges(
                 registry,
                 "ordain.agent.open_submissions",
-                "Messages of the agent that are not in a block yet.",
+                "Messages submitted by the agent that are not yet included in a block.",
             ),
             payment_channels: gauges(
                 registry,
@@ -90,12 +94,12 @@ impl Metrics {
             contracts: gauges(
                 registry,
                 "ordain.agent.open_contracts",
-                "Payments that are not settled yet, and balances of closed payment channels that are not paid out.",
+                "Number of unsettled payments and of unpaid balances in closed payment channels.",
             ),
             urgent: gauges(
                 registry,
                 "ordain.agent.urgent_contracts",
-                "Open contracts that can lose funds if the agent stops.",
+                "Open contracts whose funds are at risk if the agent stops.",
             ),
             balance: registry.gauges(
                 "ordain.agent.balance",
@@ -105,7 +109,7 @@ impl Metrics {
             differs: gauges(
                 registry,
                 "ordain.agent.state_differs",
-                "1 if this agent's state of a module differs from that of most other agents.",
+                "1 if this agent's state for a module differs from that of the majority of other agents.",
             ),
             relay: relay::Families::new(registry),
             voting: Gauges::new(registry),

@@ -49,14 +49,14 @@ pub(super) fn recipient(
     }
     let account = text.parse::<Account>().map_err(|error| {
         Status::invalid_argument(format!(
-            "{field} is '{text}': {error}, and no connected partner has this name"
+            "invalid {field} '{text}': {error}, and no connected partner has this name"
         ))
     })?;
     if known_only && !member.has_seen(account).map_err(failed)? {
         return Err(failed(format!(
             "the account {account} is unknown to the channel and to all partners; if it is mistyped, the \
-             funds are lost. Next: enter it with its checksum (capital letters) as printed by its owner's \
-             `ordain-agent account`, or verify it and add --new-account"
+             funds will be lost. Next: enter the account with its checksum (capital letters) as printed by \
+             its owner's `ordain-agent account`, or verify it and pass --new-account"
         )));
     }
     Ok(account)
@@ -140,7 +140,7 @@ fn reason(state: &StateTx<'_>, own: Account, kind: Kind, name: &str, code: Code)
     let total: Option<Total> = state.read_of(asset::NAME, format!("asset/{name}").as_bytes());
     let (total, limit) = (total.unwrap_or_default().amount, issuer.limit);
     Some(format!(
-        "{total} {name} are in circulation, and the setup allows {limit}"
+        "{total} {name} are in circulation, and the limit in the setup is {limit}"
     ))
 }
 

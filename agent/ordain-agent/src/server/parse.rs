@@ -16,7 +16,7 @@ pub(super) fn account(text: &str, own: Account) -> Result<Account, Status> {
 /// Parses the id of a payment channel or sub-channel.
 pub(super) fn id(text: &str) -> Result<Bytes, Status> {
     let id = hex::decode(text).ok().filter(|id| id.len() == 32);
-    let what = || format!("id is '{text}', but a payment channel id has 64 hexadecimal digits");
+    let what = || format!("invalid payment channel id '{text}': expected 64 hexadecimal digits");
     id.map(Bytes::from)
         .ok_or_else(|| Status::invalid_argument(what()))
 }

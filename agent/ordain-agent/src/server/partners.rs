@@ -31,12 +31,12 @@ impl PartnersStatus {
         let guards = self.guards.iter().map(|guard| of_guard(place, guard));
         let copies = self.copies.iter().map(|partner| {
             let what = format!(
-                "the agent's records of a payment channel with {partner} were a backup or an old copy; it \
-                 has adopted the latest state and is closing the payment channel with it"
+                "the agent's records of a payment channel with {partner} came from a backup or an old copy; \
+                 the agent has adopted the latest state and is using it to close the payment channel"
             );
             let next = format!(
-                "ordain-agent payment open {partner} ASSET --own AMOUNT opens a new one immediately; the old \
-                 one is paid out when its dispute window ends"
+                "run ordain-agent payment open {partner} ASSET --own AMOUNT to open a new payment channel \
+                 now; the old one will be paid out when its dispute window ends"
             );
             Finding::warning(place, what, next)
         });
@@ -55,8 +55,8 @@ fn of_other(place: &str, other: &OtherAgent) -> Finding {
     let next = "one of the two agents is running on a copy or backup of the other's folder: stop that agent";
     if other.is_refused {
         let what = format!(
-            "another agent with this account's key is connected to {partner} from {address}; this agent \
-             makes no payments and closes no channels with that partner"
+            "another agent with this account's key is connected to {partner} from {address}; this agent will \
+             not make payments or close channels with that partner"
         );
         return Finding::problem(place, what, next);
     }
@@ -68,8 +68,8 @@ fn of_other(place: &str, other: &OtherAgent) -> Finding {
 
 fn of_guard(place: &str, trouble: &GuardTrouble) -> Finding {
     let GuardTrouble { guard, reason, .. } = trouble;
-    let what = format!("the guard {guard} does not accept this agent's states: {reason}");
-    let next = "fix the reported cause; docs/services/settings.md explains guards";
+    let what = format!("the guard {guard} is rejecting this agent's states: {reason}");
+    let next = "fix the reported cause; see docs/services/settings.md for how to configure guards";
     if trouble.holds_up {
         return Finding::problem(place, format!("payments are blocked because {what}"), next);
     }

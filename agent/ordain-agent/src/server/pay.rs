@@ -141,7 +141,7 @@ fn pay(payment: &Payment, assets: &[String]) -> Result<Pay, Status> {
     let index = index.and_then(|index| u32::try_from(index).ok());
     let index = index.ok_or_else(|| {
         Status::invalid_argument(format!(
-            "asset is '{}', but the payment channel has {}; no payment in this message was made",
+            "invalid asset '{}': the payment channel holds {}; no payment in this message was made",
             payment.asset,
             assets.join(", ")
         ))

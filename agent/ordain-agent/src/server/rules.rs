@@ -46,26 +46,30 @@ impl RulesStatus {
                 "order {number} of this account was rejected, and any member can replay it once the account \
                  has sufficient funds"
             );
-            let next = "have a small amount sent to the account, so that the agent can void the order. Check the \
+            let next = "transfer a small amount to the account so that the agent can void the order. Check the \
                  statement before you repeat the order";
             findings.push(Finding::warning(place, what, next));
         }
         if let Some(millis) = self.voter_change_ms {
             let what = format!(
-                "the escrow's voters or terms change in about {}",
+                "the escrow's voters or terms will change in about {}",
                 duration(millis)
             );
-            let next = "ordain-agent setup show and ordain-agent events --module resolution show the change; if you distrust it, \
-                        close your payment channels and redeem before then";
+            let next = "review the change with ordain-agent setup show and ordain-agent events --module resolution; if \
+                 you do not trust it, close your payment channels and redeem your funds before it takes effect";
             findings.push(Finding::warning(place, what, next));
         }
         if self.has_short_voter_delay {
-            let what = "the setup's voter_delay is below an hour, so the escrow's voters can be replaced before members can redeem";
+            let what = "the setup's voter_delay is less than an hour, so the escrow's voters can be replaced before \
+                 members can redeem their funds";
             let next = "have the administrators sign a setup with a longer resolution.voter_delay";
             findings.push(Finding::warning(place, what, next));
         }
         if self.bookings_from > 0 {
-            let what = format!("statements are complete from block {} on", self.bookings_from);
+            let what = format!(
+                "statements are complete from block {} onwards",
+                self.bookings_from
+            );
             findings.push(Finding::ok(place, what));
         }
         findings

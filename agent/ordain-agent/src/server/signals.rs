@@ -39,7 +39,7 @@ impl Signals {
                 _ = self.terminate.recv() => 15,
                 _ = self.interrupt.recv() => 2,
             };
-            tracing::warn!("second signal: stopping immediately");
+            tracing::warn!("received a second signal; stopping immediately");
             std::process::exit(KILLED_STATUS + number);
         });
     }

@@ -87,8 +87,8 @@ impl PaymentStream {
             Err(RecvError::Closed) => return Ok(None),
             Err(RecvError::Lagged(missed)) => {
                 return Err(Status::data_loss(format!(
-                    "{missed} payments arrived faster than this call read them and were skipped; they are \
-                     included in the balance: call ListPaymentChannels, then WatchPayments again"
+                    "skipped {missed} payments because the client read the stream too slowly; they are \
+                     included in the balance: call ListPaymentChannels, then call WatchPayments again"
                 )));
             }
         };

@@ -24,7 +24,7 @@ pub(super) struct Service {
 impl Service {
     fn swaps(&self) -> Result<&Swaps, Status> {
         let swaps = self.channels.swaps.as_ref();
-        swaps.ok_or_else(|| failed("the agent follows no channel"))
+        swaps.ok_or_else(|| failed("the agent is not following any channel"))
     }
 
     /// Adds the receipts of both ordering channels of the swap channel `id`.
@@ -85,7 +85,8 @@ impl swaps_server::Swaps for Service {
         let withdrawn = self.swaps()?.withdraw(&id(&request.get_ref().id)?).await;
         if matches!(withdrawn, Ok(false)) {
             return Err(Status::not_found(
-                "this member has no offer in the swap channel: it has expired, or the partner has accepted it",
+                "this member has no pending offer in the swap channel: the offer has expired, or the partner \
+                 has accepted it",
             ));
         }
         done(withdrawn.map(drop))
@@ -119,8 +120,8 @@ pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
             info.trouble?
         );
         let next =
-            "the swap channel resumes automatically once the cause is fixed; ordain-agent swap close closes \
-             it unilaterally";
+            "the swap channel resumes automatically once the cause is fixed; to close it unilaterally, run \
+             ordain-agent swap close";
         Some(Finding::warning(format!("channel {name}"), what, next))
     });
     warnings.collect()
@@ -151,7 +152,8 @@ fn read_amount(amount: v1::SwapAmount) -> Amount {
 fn read_exchange(exchange: Option<v1::SwapExchange>) -> Result<Exchange, Status> {
     let v1::SwapExchange { give, get } = exchange.unwrap_or_default();
     let both = give.map(read_amount).zip(get.map(read_amount));
-    let (give, get) = both.ok_or_else(|| Status::invalid_argument("an exchange needs `give` and `get`"))?;
+    let (give, get) =
+        both.ok_or_else(|| Status::invalid_argument("an exchange requires both `give` and `get`"))?;
     Ok(Exchange { give, get })
 }
 

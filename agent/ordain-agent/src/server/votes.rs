@@ -83,7 +83,7 @@ impl Votes for Service {
         let (id, is_wanted) = (hex::encode(&info.id), info.is_wanted);
         let (kind, body) = type_and_body(info)?;
         if !is_wanted {
-            let text = format!("this agent does not vote for the resolution {id}");
+            let text = format!("this agent is not voting for resolution {id}");
             return Err(Status::failed_precondition(text));
         }
         let taken = member.listeners().take_back(&kind, &body).await;
@@ -238,7 +238,7 @@ fn find(member: &Member, id: &str) -> Result<ResolutionInfo, Status> {
             Err(Status::not_found(text))
         }
         _ => {
-            let text = format!("{id} matches several resolutions; specify more of the id");
+            let text = format!("{id} matches multiple resolutions; specify a longer prefix");
             Err(Status::invalid_argument(text))
         }
     }
@@ -251,7 +251,8 @@ fn type_and_body(info: ResolutionInfo) -> Result<(String, Bytes), Status> {
         Stage::Done { block } => format!("the resolution {id} was executed in block {block}"),
         _ if info.kind.is_empty() => {
             format!(
-                "the resolution {id} is not open, and this agent does not have its body; vote with type and body"
+                "the resolution {id} is not open, and this agent does not have its body; specify the type \
+                 and body to vote for it"
             )
         }
         _ => return Ok((info.kind, info.body)),
@@ -366,6 +367,9 @@ mod tests {
             next: Duration::ZERO,
         };
         let unknown = type_and_body(info("", over)).unwrap_err();
-        assert!(unknown.message().contains("with type and body"), "{unknown}");
+        assert!(
+            unknown.message().contains("specify the type and body"),
+            "{unknown}"
+        );
     }
 }

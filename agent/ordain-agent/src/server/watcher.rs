@@ -60,7 +60,7 @@ impl Service {
 
     fn multi_ledger(&self) -> Result<MultiLedgerWatcher, Status> {
         let watcher = self.channels.swaps.as_ref().map(Swaps::watcher);
-        watcher.ok_or_else(|| failed("the agent follows no channel"))
+        watcher.ok_or_else(|| failed("the agent is not following any channel"))
     }
 
     /// Returns `None` unless `id` is a watched multi-ledger channel.
@@ -92,7 +92,7 @@ impl Watcher for Service {
             watcher.start_watching_ledger_channel(Ct::new(), first).await
         } else {
             let text = format!(
-                "the limit of {WATCHED_MAX} watched payment channels is reached; stop watching closed channels"
+                "reached the limit of {WATCHED_MAX} watched payment channels; stop watching closed channels"
             );
             return Err(Status::resource_exhausted(text));
         };
@@ -357,9 +357,9 @@ fn missing(field: &str) -> Status {
 fn not_watched(error: &WatchError) -> Status {
     let text = error.to_string();
     match error {
-        WatchError::AlreadyWatching => {
-            Status::already_exists("the channel is already watched; use PublishState for newer states")
-        }
+        WatchError::AlreadyWatching => Status::already_exists(
+            "the channel is already being watched; use PublishState to publish newer states",
+        ),
         WatchError::Unknown | WatchError::UnknownParent => Status::not_found(text),
         WatchError::MultiLedger | WatchError::ParentIsSub | WatchError::Virtual | WatchError::NotComplete => {
             Status::invalid_argument(text)

@@ -9,7 +9,9 @@ pub enum LogError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A record has an unknown format.
-    #[error("cannot decode the closing record of a payment channel; run the agent version that wrote it")]
+    #[error(
+        "cannot decode the closing record of a payment channel; use the agent version that wrote the record"
+    )]
     Unreadable,
 }
 

@@ -109,7 +109,7 @@ impl<'a> ChannelInput<'a> {
             ChannelStatus::Open if log.is_none() => self.locks(),
             ChannelStatus::Open if self.family.as_ref().is_some_and(|family| family.is_unchecked) => self
                 .balances(
-                    "closed once the partner or a guard has sent the newest state",
+                    "will be closed once the partner or a guard has sent the newest state",
                     false,
                 ),
             ChannelStatus::Open => self.balances("the agent closes the payment channel", true),
@@ -161,11 +161,13 @@ impl<'a> ChannelInput<'a> {
             let is_incoming = lock.from() != family.part;
             let is_known = self.parts.preimages.get(&hash).is_some();
             let next = match (decisions.owed.contains_key(&hash), is_incoming) {
-                (true, true) => "the partner settles it, or the agent closes the payment channel",
-                (true, false) => "the partner cancels it, or the agent closes the payment channel",
-                (false, true) if is_known => "the partner settles it, or the agent claims it on the channel",
-                (false, true) => "paid once the final recipient receives it, or refunded",
-                (false, false) => "the partner claims it, or it is refunded",
+                (true, true) => "the partner settles the payment, or the agent closes the payment channel",
+                (true, false) => "the partner cancels the payment, or the agent closes the payment channel",
+                (false, true) if is_known => {
+                    "the partner settles the payment, or the agent claims it on the channel"
+                }
+                (false, true) => "paid once the final recipient receives the payment, otherwise refunded",
+                (false, false) => "the partner claims the payment, or it is refunded",
             };
             let is_urgent = decisions.urgent.contains(&hash);
             OpenContract {
@@ -199,7 +201,7 @@ impl<'a> ChannelInput<'a> {
                         ..row
                     }));
                 }
-                None => rows.extend(self.balances("paid out when the window is over", is_due)),
+                None => rows.extend(self.balances("paid out when the dispute window ends", is_due)),
             }
         }
         rows
@@ -209,8 +211,10 @@ impl<'a> ChannelInput<'a> {
         let next = match contract.kind() {
             _ if contract.is_credited => "refunded to the previous hop",
             ContractKind::IncomingSuccess => "claimed on the channel, and then paid out",
-            ContractKind::IncomingContest => "paid once the final recipient receives it, or refunded",
-            ContractKind::OutgoingContest => "the partner claims it, or it is refunded",
+            ContractKind::IncomingContest => {
+                "paid once the final recipient receives the payment, otherwise refunded"
+            }
+            ContractKind::OutgoingContest => "the partner claims the payment, or it is refunded",
             ContractKind::OutgoingTimeout | ContractKind::CommitSweep | ContractKind::Breach => {
                 "will be refunded"
             }

@@ -333,11 +333,11 @@ impl GuardedChannel {
             let name = guard.name();
             if !status.counts(&all) {
                 return Some(format!(
-                    "the guard {name} is the partner, so it is not counted as a guard"
+                    "the guard {name} is also the partner in this payment channel, so it does not count as a guard"
                 ));
             }
             Some(format!(
-                "the guard {name} does not accept the payment channel's states: {}",
+                "the guard {name} is rejecting the payment channel's states: {}",
                 guard.trouble()?
             ))
         });

@@ -104,14 +104,15 @@ pub enum RequestError {
     Over,
     /// The amount, asset or reference is invalid.
     #[error(
-        "a payment needs an amount above 0, an asset of the payment channel, and a reference of at most 64 bytes"
+        "a payment requires a positive amount, an asset held in the payment channel, and a reference of at \
+         most 64 bytes"
     )]
     Malformed,
     /// Another request for this lock is pending.
     #[error("a payment with the same hash is already in progress")]
     UnderWay,
     /// Too many lock requests are pending.
-    #[error("512 routed payments are already waiting on this payment channel; try again later")]
+    #[error("512 routed payments are already pending on this payment channel; try again later")]
     TooMany,
     #[error("the sub-channel does not exist or is already settled")]
     NoSub,

@@ -70,7 +70,7 @@ impl LockAction {
             return Self::PassOn;
         }
         match &facts.invoice {
-            None => give_back("the payee has no such invoice, or it has expired; ask for a new one"),
+            None => give_back("the invoice is unknown to the payee or has expired; request a new invoice"),
             Some((asset, amount)) if *asset != lock.asset || *amount > lock.amount => {
                 give_back("the asset or amount does not match the invoice")
             }

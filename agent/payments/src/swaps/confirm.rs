@@ -18,7 +18,8 @@ pub(crate) enum Undefended {
     #[error("the deposits are not recorded on channel {channel} yet; try again once they are")]
     NotOpen { channel: String },
     #[error(
-        "channel {channel} has paid out, or its dispute window has ended or is about to end; do not rely on this state"
+        "channel {channel} has paid out the funds, or its dispute window has ended or is about to end; do \
+         not rely on this state"
     )]
     Ended { channel: String },
     #[error(transparent)]

@@ -20,11 +20,11 @@ pub enum SwapError {
     #[error("several ordering channels have the asset `{asset}`; specify the channel as well")]
     AmbiguousAsset { asset: String },
     #[error(
-        "a swap channel needs two assets from two different ordering channels, with a deposit above 0 in each"
+        "a swap channel requires two assets from two different ordering channels, with a positive deposit of each"
     )]
     NotTwoLedgers,
     #[error(
-        "swap channels are disabled on channel {channel}; its setup needs the newest rules and \
+        "swap channels are disabled on channel {channel}; its setup must use the newest rules and list \
          `swap_channel: 1` among its modules"
     )]
     NoModule { channel: String },

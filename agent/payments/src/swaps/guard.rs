@@ -15,7 +15,10 @@ const GUARDED_MAX: usize = 1000;
 /// Why a state is not stored or not confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("the agent does not guard for the organisation `{0}`; add it to that agent's Channel.GuardFor")]
+    #[error(
+        "the agent is not configured as a guard for the organisation `{0}`; add the organisation to that agent's \
+         Channel.GuardFor"
+    )]
     Organisation(String),
     #[error("the guard accepts only complete states that belong to the requesting agent's account")]
     Invalid,

@@ -266,6 +266,6 @@ impl Swaps {
             return Some("the partner is not connected".to_owned());
         }
         let is_unanswered = channel.record.pending.is_some() || channel.signed_params().is_none();
-        is_unanswered.then(|| "the partner has not responded to this member's signature".to_owned())
+        is_unanswered.then(|| "the partner has not responded to the state that this member signed".to_owned())
     }
 }

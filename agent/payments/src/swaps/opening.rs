@@ -226,14 +226,14 @@ impl Swaps {
             channel.record.organisation == organisation
                 || channel.partner() == agreement.account(Part::Leader)
         });
-        for (at, (who, channels)) in [("this organisation has", of_one), ("others have", all)]
+        for (at, (who, channels)) in [("this organisation has", of_one), ("other members have", all)]
             .into_iter()
             .enumerate()
         {
             let (count_max, limit) = (CHANNELS_MAX[at], terms.deposits_max(asset)[at]);
             if channels.len() >= count_max {
                 return Err(format!(
-                    "the agent has reached its limit of {count_max} swap channels that {who} opened; finish \
+                    "the agent has reached its limit of {count_max} swap channels that {who} opened; close \
                      some of those channels"
                 ));
             }
@@ -241,7 +241,7 @@ impl Swaps {
             if amount > 0 && has.saturating_add(amount) > limit {
                 return Err(format!(
                     "the agent has deposited {has} {asset} into swap channels that {who} opened, and its \
-                     limit is {limit}; finish one of those channels, or request a smaller deposit"
+                     limit is {limit}; close one of those channels, or request a smaller deposit"
                 ));
             }
         }

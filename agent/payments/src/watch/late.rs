@@ -18,7 +18,8 @@ use state::wire::settlement::{LedgerState, SubState};
 /// A dispute window has ended with an outdated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the refutation came too late: the dispute window ended with state {enforced} instead of state {published}; check the payout"
+    "the refutation arrived too late: the dispute window ended with state {enforced} instead of state \
+     {published}; check the payout"
 )]
 #[non_exhaustive]
 pub struct LateRefutation {

@@ -222,7 +222,7 @@ impl AdjudicatorSub {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
     /// Already watched, perhaps since before a restart.
-    #[error("the payment channel is already watched; call `resume` to get new handles")]
+    #[error("the payment channel is already being watched; call `resume` to get new handles")]
     AlreadyWatching,
     /// The ordering channel cannot be followed.
     #[error("cannot follow the ordering channel: {0}")]
@@ -233,7 +233,7 @@ pub enum WatchError {
     )]
     MultiLedger,
     /// The parent is not watched.
-    #[error("the parent payment channel is not watched; start watching it first")]
+    #[error("the parent payment channel is not being watched; start watching it first")]
     UnknownParent,
     /// Only one level of sub-channels is possible.
     #[error("the parent is itself a sub-channel, and sub-channels cannot be nested")]
@@ -242,10 +242,10 @@ pub enum WatchError {
     #[error("the sub-channel belongs to another payment channel")]
     Virtual,
     /// The payment channel or sub-channel is not watched.
-    #[error("the payment channel is not watched")]
+    #[error("the payment channel is not being watched")]
     Unknown,
     /// Sub-channels have to be stopped first.
-    #[error("{0} of the payment channel's sub-channels are still watched; stop watching them first")]
+    #[error("{0} of the payment channel's sub-channels are still being watched; stop watching them first")]
     SubChannelsPresent(usize),
     /// The state is invalid for this payment channel, or a signature is missing.
     #[error(

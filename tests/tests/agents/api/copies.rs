@@ -158,7 +158,7 @@ fn trial_restore_closes_nothing_while_original_runs() {
         let is_told = async || {
             findings(&trial)
                 .await
-                .contains("this agent makes no payments and closes no channels with that partner")
+                .contains("this agent will not make payments or close channels with that partner")
         };
         until("the restored agent says that the other one runs", is_told).await;
         assert_eq!(pay_five(&agents[1], &id).await, "", "nothing was closed");

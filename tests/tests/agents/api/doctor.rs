@@ -15,8 +15,8 @@ fn guard_doctor_reports_unknown_organisation() {
     bank.launch();
     bank.wait_until_ready();
     let told = String::from_utf8(bank.run(&["doctor", "--json"]).stdout).expect("text");
-    assert!(told.contains("Channel.GuardFor names suoth"), "{told}");
-    assert!(!told.contains("Channel.GuardFor names north"), "{told}");
+    assert!(told.contains("Channel.GuardFor lists suoth"), "{told}");
+    assert!(!told.contains("Channel.GuardFor lists north"), "{told}");
 }
 
 #[test]

@@ -173,7 +173,7 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
                 "open south --own paris/eur=1 --theirs paris/eur=1",
                 "two different ordering channels",
             ),
-            ("withdraw south", "has no offer"),
+            ("withdraw south", "has no pending offer"),
         ] {
             let error = north.fail(&words(command));
             assert!(error.contains(told), "{command}: {error}");

@@ -221,10 +221,10 @@ fn published_state_refutes_old_one_after_kill() {
         }
     });
     south.kill();
-    let before = south.log().matches("no record of it; ignoring it").count();
+    let before = south.log().matches("ignoring payment channel").count();
     south.launch();
     runtime.block_on(async {
-        let is_seen = async || south.log().matches("no record of it; ignoring it").count() > before;
+        let is_seen = async || south.log().matches("ignoring payment channel").count() > before;
         until("it has seen the payment channel", is_seen).await;
         until("it serves", async || transport(south.api()).await.is_some()).await;
         assert!(has_none(&south).await);

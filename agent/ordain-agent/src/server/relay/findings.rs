@@ -97,10 +97,11 @@ impl RefusedService {
     fn finding(&self, place: &str) -> Finding {
         let Self { name, asset, chosen } = self;
         let what = format!(
-            "the service {name} is priced in {asset}, but its gateway pays only in {chosen} and opens no session"
+            "the service {name} is priced in {asset}, but its gateway pays only in {chosen}, so it will not \
+             open sessions"
         );
         let next =
-            format!("to pay in {asset}, specify the gateway's stake and highest price as {asset}=AMOUNT");
+            format!("to pay in {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT");
         Finding::warning(place, what, next)
     }
 }
@@ -109,7 +110,7 @@ impl RefusedService {
 fn late_step(place: &str, session: &Session) -> Finding {
     let (header, left) = (&session.header, session.left.as_millis());
     let what = format!(
-        "session {} of {} is worth {} {}: {}, but that message is not in a block yet; time left: {}",
+        "session {} of {} is worth {} {}: {}, but that message has not been included in a block yet; time left: {}",
         short(&hex::encode(&header.id)),
         header.service,
         session.amount,
@@ -117,8 +118,8 @@ fn late_step(place: &str, session: &Session) -> Finding {
         session.next,
         duration(u64::try_from(left).unwrap_or(u64::MAX)),
     );
-    let next = "keep the agent running, and check that the orderers respond and the stake is sufficient; the agent \
-         retries automatically";
+    let next = "keep the agent running, and check that the orderers are responding and the stake is sufficient; the \
+         agent retries automatically";
     Finding::warning(place, what, next)
 }
 
@@ -128,8 +129,8 @@ impl ServiceStatus {
         let name = &self.name;
         let Some(service) = &self.service else {
             let what = format!("Relay.Services lists {name}, but the channel has no such service");
-            let next = "define it with ordain-agent relay service set; ordain-agent relay service list shows the \
-                 existing services";
+            let next = "define the service with ordain-agent relay service set, or run ordain-agent relay service list \
+                 to see the existing services";
             return Some(Finding::warning(place, what, next));
         };
         let Service {
@@ -147,9 +148,10 @@ impl ServiceStatus {
         } else if let Some(chosen) = self.price_asset.as_ref().filter(|chosen| *chosen != asset) {
             (
                 format!(
-                    "the service {name} is priced in {asset}, but its lowest price is in {chosen}, so requests of new sessions are refused"
+                    "the service {name} is priced in {asset}, but its minimum price is set in {chosen}, so \
+                     requests in new sessions are refused"
                 ),
-                format!("to sell for {asset}, put {name}={asset}=AMOUNT into Relay.LowestPrices"),
+                format!("to accept payment in {asset}, add {name}={asset}=AMOUNT to Relay.LowestPrices"),
             )
         } else if self.price_min > *price {
             (
@@ -162,7 +164,7 @@ impl ServiceStatus {
         } else if free < *bond {
             (
                 format!(
-                    "the free stake is {free} {asset}, less than the {bond} that another session of {name} needs"
+                    "the free stake is {free} {asset}, less than the {bond} required for another session of {name}"
                 ),
                 format!("ordain-agent relay stake {asset} {}", bond - free),
             )
@@ -240,7 +242,7 @@ mod tests {
             (unknown, "the channel has no such service"),
             (unlisted, "does not offer it on the channel"),
             (cheap, "costs 3 eur, less than"),
-            (other_asset, "priced in eur, but its lowest price is in gold"),
+            (other_asset, "priced in eur, but its minimum price is set in gold"),
             (poor, "the free stake is 49 eur, less than the 50"),
         ] {
             let messages = messages(&snapshot(served));
@@ -270,8 +272,8 @@ mod tests {
         let messages = messages(&snapshot);
         assert_eq!(messages.len(), 2);
         assert_eq!(messages[0].0, Severity::Problem);
-        let expected = "session 8a8a8a8a of weather is worth 60 eur: the agent claims the served requests, but that message is \
-                        not in a block yet; time left: 7m";
+        let expected = "session 8a8a8a8a of weather is worth 60 eur: the agent claims the served requests, but that message has \
+                        not been included in a block yet; time left: 7m";
         assert_eq!(messages[1], (Severity::Warning, expected.to_owned()));
     }
 }

@@ -67,8 +67,7 @@ impl Families {
             ),
             left: registry.gauges(
                 "ordain.agent.relay_stage_seconds_left",
-                "Minimum time until the next session in each stage leaves that stage, or 0 if the stage has \
-                 no sessions.",
+                "Shortest time remaining in the stage among its sessions, or 0 if the stage has no sessions.",
                 STAGE,
             ),
             late: registry.gauges(

@@ -123,8 +123,8 @@ impl Relay for Service {
                 return Err(invalid(format!("cannot publish the address: {error}")));
             }
             Err(error) => {
-                let form = "a URL such as https://relay.shop.example:9054 is expected";
-                return Err(invalid(format!("address is '{address}', but {form}: {error}")));
+                let form = "expected a URL such as https://relay.shop.example:9054";
+                return Err(invalid(format!("invalid address '{address}' ({form}): {error}")));
             }
         }
         let offer = |number| wire::Offer {
@@ -185,7 +185,7 @@ impl Relay for Service {
             .map(|asset| asset.to_str().map(str::to_owned));
         let asset = asset
             .transpose()
-            .map_err(|_| invalid(format!("{ASSET_METADATA} is not the name of an asset")))?;
+            .map_err(|_| invalid(format!("{ASSET_METADATA} is not a valid asset name")))?;
         let request = request.into_inner();
         let gateways = Arc::clone(&self.channels.get(&request.channel)?.relay.gateways);
         let gateway = GatewayConfig {
@@ -248,10 +248,11 @@ fn difficulty(metadata: &MetadataMap, rules: RulesVersion, current: u64) -> Resu
         Some(1) => Ok(1),
         Some(difficulty @ 2..=DIFFICULTY_MAX) if rules >= RulesVersion::V3 => Ok(difficulty),
         Some(2..=DIFFICULTY_MAX) => Err(Status::failed_precondition(
-            "cannot set a difficulty: sampling needs version 3 of the channel's rules; see ordain-agent setup make --rules newest",
+            "cannot set a difficulty: sampling requires version 3 of the channel's rules; see ordain-agent \
+             setup make --rules newest",
         )),
         _ => Err(invalid(format!(
-            "the difficulty is {text:?}, but a whole number from 1 to {DIFFICULTY_MAX} is expected"
+            "invalid difficulty {text:?}: expected an integer from 1 to {DIFFICULTY_MAX}"
         ))),
     }
 }
@@ -271,8 +272,8 @@ fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
     };
     let listen = Listen::parse(text).filter(Listen::is_loopback).ok_or_else(|| {
         invalid(format!(
-            "listen is '{text}', but a loopback address is expected, such as 127.0.0.1:9055: anyone who \
-             reaches a gateway spends the account's money"
+            "invalid listen address '{text}': expected a loopback address such as 127.0.0.1:9055, because \
+             anyone who can reach a gateway can spend the account's funds"
         ))
     })?;
     let account = |text: &String| {
@@ -336,7 +337,7 @@ mod tests {
             });
             let refused = refused.unwrap_err();
             assert!(
-                refused.message().contains("spends the account's money"),
+                refused.message().contains("can spend the account's funds"),
                 "{refused}"
             );
         }

@@ -36,17 +36,18 @@ impl VotingStatus {
             (
                 format!(
                     "{gone} left the channel but still counts as a voter for contracts on other chains: if \
-                     others leave too, these contracts stop paying out"
+                     more voters leave, these contracts will stop paying out"
                 ),
-                "remove it from the voters first, and wait until ordain-agent escrow show ASSET shows no pending list",
+                "remove the organisation from the voters first, and wait until ordain-agent escrow show \
+                 ASSET shows no pending list",
             )
         } else {
             (
                 format!(
                     "{gone} left the channel, and without their signatures contracts on other chains cannot pay out"
                 ),
-                "remove them from the voters, and submit their signatures for the new list (ordain-agent \
-                 escrow show ASSET, escrow sign)",
+                "remove these organisations from the voters, and submit their signatures for the new list \
+                 (ordain-agent escrow show ASSET, escrow sign)",
             )
         };
         (!self.gone.is_empty()).then(|| Finding::warning(place, what, next))
@@ -61,15 +62,15 @@ impl VotingStatus {
             let what = format!(
                 "this organisation has not voted for {resolutions} that others opened more than 10 minutes ago"
             );
-            let next = "review them with ordain-agent resolutions list, and vote for the events that occurred. \
-                 ordain-agent listeners shows whether a listener missed them";
+            let next = "review the resolutions with ordain-agent resolutions list, and vote for the events that \
+                 occurred. Run ordain-agent listeners to check whether a listener missed them";
             return Finding::warning(place, what, next);
         }
         let what = format!(
-            "{organisation} has not voted for {resolutions} that this organisation has voted for, and that opened more than 10 \
-             minutes ago"
+            "{organisation} has not voted for {resolutions} opened more than 10 minutes ago that this \
+             organisation has voted for"
         );
-        let next = "ask its operators to run ordain-agent doctor";
+        let next = "ask that organisation's operators to run ordain-agent doctor";
         Finding::warning(place, what, next)
     }
 }
@@ -77,7 +78,7 @@ impl VotingStatus {
 fn any_amount(place: &str, asset: &str) -> Finding {
     let what =
         format!("any amount of {asset} can be redeemed, even less than the members' cost of paying it out");
-    let next = "set its smallest_redemption in the next setup";
+    let next = "set smallest_redemption for this asset in the next setup";
     Finding::warning(place, what, next)
 }
 
@@ -87,7 +88,7 @@ fn hand_over(place: &str, asset: &str, list: &HandOver) -> Finding {
         list.number,
         list.missing.join(", ")
     );
-    let next = "keep these organisations in the channel and their agents running until enough have signed";
+    let next = "keep these organisations in the channel, and keep their agents running until enough of them have signed";
     Finding::warning(place, what, next)
 }
 
@@ -100,7 +101,7 @@ fn listener(place: &str, info: &ListenerInfo) -> Option<Finding> {
     }
     let behind = info.behind.filter(|behind| *behind > BEHIND_MAX)?;
     let what = format!(
-        "the listener {name} has been behind its source for {}",
+        "the listener {name} has been lagging behind its source for {}",
         duration(millis(behind))
     );
     let next =
@@ -111,12 +112,12 @@ fn listener(place: &str, info: &ListenerInfo) -> Option<Finding> {
 /// Warnings from the listener itself.
 fn warnings(place: &str, info: &ListenerInfo) -> Vec<Finding> {
     let warning = |warning: &String| {
-        let usual = "no action is needed while the listener keeps up; if the warning persists, fix or replace the \
-             component that it names";
+        let usual = "no action is needed as long as the listener keeps up; if the warning persists, fix or replace the \
+             component mentioned in it";
         let (warning, next) = warning
             .split_once("; next: ")
             .unwrap_or((warning.as_str(), usual));
-        let what = format!("the listener {} warns: {warning}", info.name);
+        let what = format!("the listener {} reported a warning: {warning}", info.name);
         Finding::warning(place, what, next)
     };
     info.warnings.iter().map(warning).collect()
@@ -177,7 +178,7 @@ mod tests {
             "{before:?}"
         );
         assert!(before[1].starts_with("any amount of eth"), "{before:?}");
-        assert!(before[2].contains("if others leave too"), "{before:?}");
+        assert!(before[2].contains("if more voters leave"), "{before:?}");
         voting.is_payable = false;
         assert!(messages(&voting)[2].contains("cannot pay out"));
     }
@@ -217,7 +218,7 @@ mod tests {
             "{messages:?}"
         );
         assert!(
-            messages[2].ends_with("good warns: provider b is 500 blocks behind provider a"),
+            messages[2].ends_with("good reported a warning: provider b is 500 blocks behind provider a"),
             "{messages:?}"
         );
     }

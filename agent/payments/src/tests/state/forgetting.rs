@@ -71,7 +71,7 @@ async fn invoice_is_payable_until_it_expires() {
     let Change::CancelLock(cancel) = answer(1).await else {
         panic!("the payment should be refunded");
     };
-    assert!(cancel.reason.contains("it has expired"), "{}", cancel.reason);
+    assert!(cancel.reason.contains("or has expired"), "{}", cancel.reason);
 }
 
 /// The invoice expires after 30 days, and is deleted once any lock that it could have had has expired.

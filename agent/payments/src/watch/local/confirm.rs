@@ -26,7 +26,8 @@ pub(super) enum Undefended {
     #[error("the watching agent cannot currently defend the payment channel: {0}; try again later")]
     Closed(#[from] Closed),
     #[error(
-        "the payment channel is paid out, or its dispute window has ended or is about to end; do not rely on this state"
+        "the payment channel has been paid out, or its dispute window has ended or is about to end; do not \
+         rely on this state"
     )]
     Ended,
     #[error(transparent)]

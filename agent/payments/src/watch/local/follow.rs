@@ -65,7 +65,7 @@ async fn answer(shared: &Shared, at: &FamilyId, event: &AdjudicatorEvent) {
             Err(error) => error.to_string(),
         };
         tracing::warn!(
-            "{event}: cannot register the newer stored state, retrying until it is in a block: {reason}"
+            "{event}: cannot register the newer stored state, retrying until it is included in a block: {reason}"
         );
         backoff.wait().await;
         states = newest(shared, at);

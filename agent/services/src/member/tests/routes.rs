@@ -176,7 +176,7 @@ async fn payment_is_eventually_pruned_by_all_but_the_payer() {
     };
     let paid = timeout(TIMEOUT, pays_too).await.expect("completes in time");
     let error = paid.unwrap_err().to_string();
-    assert!(error.contains("no such invoice"), "{error}");
+    assert!(error.contains("invoice is unknown"), "{error}");
     assert_eq!(route.balances(), [DEPOSIT - AMOUNT; 2]);
     route.end().await;
 }
