@@ -4,7 +4,8 @@ use serde::Serialize;
 
 use crate::consenters::NEW_VIEW_ADVICE;
 
-pub(super) const CERTIFICATE_RENEWAL: &str = "run ordain crypto renew FILE on the machine that has the CA key to issue a new certificate for the SAME \
+pub(super) const CERTIFICATE_RENEWAL: &str = "run ordain crypto renew FILE on the machine that has the CA \
+    key to issue a new certificate for the SAME \
      key. The node reloads it automatically. A certificate with a new key must be added to the channels before \
      the node restarts: run ordain config rotate";
 
@@ -45,10 +46,12 @@ codes! {
     /// A certificate or key file has invalid content.
     InvalidCertificateFile => "replace the file with a certificate or key in PEM format; docs/operating/configuration.md explains the keys",
     /// A TLS key does not belong to its certificate.
-    KeyMismatch => "install a matching certificate and key; to check, compare the output of openssl x509 -in CERT -noout \
+    KeyMismatch => "install a matching certificate and key; to check, compare the output of openssl x509 \
+        -in CERT -noout \
          -pubkey and openssl pkey -in KEY -pubout",
     /// The keystore has no key for the enrolment certificate.
-    SigningKeyMissing => "copy the certificate's private key to the keystore folder, or copy the matching certificate to signcerts",
+    SigningKeyMissing => "copy the certificate's private key to the keystore folder, or copy the matching \
+        certificate to signcerts",
     /// The HSM cannot sign, or its token label is ambiguous.
     HsmFailing => "check the token and General.BCCSP.PKCS11; docs/operating/configuration.md explains the keys",
     /// Other users can read a private key.
@@ -56,7 +59,8 @@ codes! {
     /// A certificate has expired, expires soon or is not valid yet.
     CertificateValidity => CERTIFICATE_RENEWAL,
     /// A server certificate has no subjectAltName.
-    CertificateWithoutNames => "reissue the certificate for the same key, with the host names that clients and orderers connect to \
+    CertificateWithoutNames => "reissue the certificate for the same key, with the host names that clients \
+        and orderers connect to \
          (openssl: subjectAltName = DNS:..., IP:...)",
     /// A folder cannot be created or written.
     FolderUnusable => "make sure that the path is a directory owned by the node's user: chown -R USER FOLDER",
@@ -75,13 +79,16 @@ codes! {
     /// The command lacks threads or file descriptors.
     ResourceLimit => "check the limits of this user: ulimit -a",
     /// A node does not respond.
-    NodeUnreachable => "check that the process is running. If it is not, check its log, and run orderer doctor on that machine. \
+    NodeUnreachable => "check that the process is running. If it is not, check its log, and run orderer \
+        doctor on that machine. \
          If it is, check the addresses of its operations and admin listeners and this client's TLS options \
          (--ca, --client-cert, --client-key)",
     /// The channels of a node cannot be listed.
-    AdminUnreachable => "specify the node's admin listener: pass --admin, or set admin (and admin_tls) in the connection file",
+    AdminUnreachable => "specify the node's admin listener: pass --admin, or set admin (and admin_tls) in \
+        the connection file",
     /// The operations listener of a node does not respond.
-    OperationsUnreachable => "specify the node's operations listener: the admin listener does not report disk, certificate or clock status",
+    OperationsUnreachable => "specify the node's operations listener: the admin listener does not report \
+        disk, certificate or clock status",
     /// Clocks differ.
     ClockSkew => "check time synchronisation on both hosts: timedatectl, chronyc tracking",
     /// Nodes run different versions.
@@ -89,7 +96,8 @@ codes! {
     /// No node has the channel.
     ChannelMissing,
     /// Several nodes order the same solo channel.
-    SoloOnSeveralNodes => "keep the channel on one node. On the other nodes, export its blocks (orderer ledger export) and remove \
+    SoloOnSeveralNodes => "keep the channel on one node. On the other nodes, export its blocks (orderer \
+        ledger export) and remove \
          it (ordain channel remove). To use multiple nodes, run ordain config migrate-to-raft afterwards",
     /// No node serves the channel from block 0.
     HistoryIncomplete,
@@ -101,7 +109,8 @@ codes! {
     /// A policy names an MSP that the channel does not have.
     UnknownOrganisation,
     /// The envelope size limit is too small for a config update.
-    SizeLimitTooLow => "raise the limit with ordain config set-batch --absolute-bytes. If that update is rejected as too large, \
+    SizeLimitTooLow => "raise the limit with ordain config set-batch --absolute-bytes. If that update is \
+        rejected as too large, \
          the config can no longer be changed, and you must create a new channel",
     /// A BFT view change may exceed the message size limit.
     NewViewTooLarge => NEW_VIEW_ADVICE,
@@ -114,7 +123,8 @@ codes! {
     /// A consenter's TLS certificate in the config has expired or expires soon.
     ConsenterCertificateExpiry,
     /// A consenter does not accept connections.
-    ConsenterUnreachable => "check that the orderer is running (if not, check its log), that it is listening on that port, and that \
+    ConsenterUnreachable => "check that the orderer is running (if not, check its log), that it is \
+        listening on that port, and that \
          the port is open in the firewall",
     /// A consenter's address does not serve TLS.
     ConsenterWithoutTls => "the address must be the node's TLS listener for other orderers: General.ListenPort with \
@@ -132,7 +142,8 @@ codes! {
     ClientCertificateRejected => "use a certificate issued by a CA of the channel's orderer organisations, and check that the node's \
          General.Cluster.RootCAs still lists those CAs",
     /// A consenter presents an expired TLS certificate.
-    ServerCertificateExpired => "install a renewed certificate for the SAME key and send SIGHUP to the node; no config update is needed",
+    ServerCertificateExpired => "install a renewed certificate for the SAME key and send SIGHUP to the \
+        node; no config update is needed",
     /// A consenter's TLS certificate is not valid for its host.
     ServerCertificateWrongHost => "issue the node a certificate with that host among its names (SAN), or change its host in the config: \
          ordain config replace-consenter",
@@ -153,7 +164,8 @@ codes! {
     /// The orderers have pruned blocks that the agent needs.
     BlocksPruned,
     /// A guard or partner does not accept connections.
-    PeerUnreachable => "check that the remote agent is running (Channel.ListenAddress) and that each agent trusts the other's \
+    PeerUnreachable => "check that the remote agent is running (Channel.ListenAddress) and that each agent \
+        trusts the other's \
          CA (Channel.TLS.RootCAs). A running agent also trusts the channel's CAs, which this check does not use",
     /// The agent does not respond.
     AgentUnreachable => "start the agent with ordain-agent, and check its log",

@@ -41,7 +41,10 @@ fn of_channel(name: &str, nodes: &[Retention]) -> Option<Finding> {
         Finding::warning(
             Code::HistoryIncomplete,
             format!("channel {name}"),
-            format!("{what}; new peers, Fabric's orderers, agents and ordain backup need all blocks starting from block 0"),
+            format!(
+                "{what}; new peers, Fabric's orderers, agents and ordain backup need all blocks \
+                starting from block 0"
+            ),
         )
         .with_next(next),
     )

@@ -13,8 +13,10 @@ use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus, IDEN
 const NODE_TIMEOUT: Duration = Duration::from_secs(8);
 
 const NO_LISTENER: &str = "no operations or admin listener is specified for this node";
-const NO_OPERATIONS: &str = "no operations listener is specified for this node, so its version, disk and certificate status are unavailable";
-const NO_READYZ: &str = "the node has no /readyz endpoint (Fabric orderers do not provide one), so its disk and certificate \
+const NO_OPERATIONS: &str = "no operations listener is specified for this node, so its version, disk and \
+    certificate status are unavailable";
+const NO_READYZ: &str = "the node has no /readyz endpoint (Fabric orderers do not provide one), so its \
+    disk and certificate \
      status are unavailable";
 
 pub(super) async fn query_node(node: &NodeAccess) -> NodeStatus {

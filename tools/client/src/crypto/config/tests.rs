@@ -138,12 +138,14 @@ fn errors_name_line_key_and_valid_values() {
         ),
         (
             "Template: {Count: 1, Hostname: '{{.Foo}}'}",
-            "c.yaml:3: PeerOrgs[0].Template.Hostname: unknown variable {{.Foo}}; available variables: {{.Prefix}}, {{.Index}}, \
+            "c.yaml:3: PeerOrgs[0].Template.Hostname: unknown variable {{.Foo}}; available variables: \
+                {{.Prefix}}, {{.Index}}, \
              {{.Domain}}",
         ),
         (
             "Specs: [{Hostname: a, SANS: [b, '{{.Index}}']}]",
-            "c.yaml:3: PeerOrgs[0].Specs[0].SANS[1]: unknown variable {{.Index}}; available variables: {{.Hostname}}, {{.Domain}}, \
+            "c.yaml:3: PeerOrgs[0].Specs[0].SANS[1]: unknown variable {{.Index}}; available variables: \
+                {{.Hostname}}, {{.Domain}}, \
              {{.CommonName}}",
         ),
         (
