@@ -107,7 +107,10 @@ pub(crate) async fn recent_joiner_follows_then_orders_once_added() {
     let admin = cluster.members[3].addresses().admin.to_string();
     assert!(warning(&cluster, 3, &[]).contains("cannot determine whether"));
     let said = warning(&cluster, 3, &["--node-admin", &admin]);
-    assert!(said.contains("it has not joined, and has 0 blocks of"), "{said}");
+    assert!(
+        said.contains("the node has not joined the channel and has 0 of"),
+        "{said}"
+    );
 
     join(&cluster, 3, &["--recent"]).expect("the node should join");
     assert!(

@@ -69,7 +69,7 @@ fn unknown_label_fails_startup_and_lists_labels() {
     network
         .node
         .set_variable("ORDERER_GENERAL_BCCSP_PKCS11_LABEL", "other");
-    let expected = "has no token with the label \"other\"; it has [\"ForOrdain\"]";
+    let expected = "has no token with the label \"other\"; available tokens: [\"ForOrdain\"]";
     assert_contains(&refusal(&mut network), expected);
 }
 

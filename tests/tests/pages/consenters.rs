@@ -330,7 +330,7 @@ fn routine_tasks_need_no_identity_flags() {
     network.assert_prints("ordain channel info --channel third", "BFT member");
     let remove = "ordain config remove-consenter $NODE4 --channel third --yes";
     let printed = network.run(remove);
-    for expected in ["fault tolerance drops", "third orders with 3 consenters"] {
+    for expected in ["fault tolerance drops", "third is running with 3 consenters"] {
         assert!(printed.contains(expected), "{printed}");
     }
 }

@@ -98,15 +98,16 @@ pub(crate) fn refusal(error: &UpdateError) -> Failure {
         }
         UpdateError::BlockValidation => "recreate the update with ordain config diff, which derives the policy",
         UpdateError::Address { .. } => {
-            "the quorum needs this consenter: correct the address. If it is right, run the command on a host that can reach it"
+            "this consenter is required for a quorum; check its address. If the address is correct, run the \
+             command from a host that can reach the consenter"
         }
         UpdateError::Signer { .. } => {
             "the node's enrolment certificate must be valid in an orderer organisation, and satisfy the policies \
              /Channel/Orderer/Writers and BlockValidation"
         }
         UpdateError::Mismatch(_) => {
-            "check the address and the certificate files. To give a node new keys, put them in place of the old ones and run \
-             ordain config rotate"
+            "check the address and the certificate files. To change a node's keys, replace the key files and \
+             run ordain config rotate"
         }
         _ => {
             "each consenter needs an enrolment certificate (msp/signcerts) and a TLS certificate from the CAs of an orderer \

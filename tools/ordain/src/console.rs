@@ -34,10 +34,10 @@ pub(super) struct Args {
     /// Local port of the console; 0 picks a free port.
     #[arg(long, value_name = "PORT", default_value_t = 0, conflicts_with = "listen")]
     port: u16,
-    /// Serve the page to other machines at this address, which needs TLS.
+    /// Address on which to serve the console to other machines; requires TLS.
     #[arg(long, value_name = "HOST:PORT", value_parser = listen)]
     listen: Option<Listen>,
-    /// Certificate of the page (PEM), with its chain.
+    /// TLS certificate chain of the console (PEM).
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
     /// Private key of the certificate (PEM).
@@ -46,7 +46,7 @@ pub(super) struct Args {
     /// Additional host name under which browsers reach the console, such as a reverse proxy's; may be repeated.
     #[arg(long = "name", value_name = "HOST")]
     names: Vec<String>,
-    /// Folder for the transaction index, which is rebuilt if lost [default: ordain in the user's cache].
+    /// Folder for the transaction index, which is rebuilt if missing [default: ordain in the user's cache folder].
     #[arg(long, value_name = "DIR")]
     cache: Option<PathBuf>,
     #[command(flatten)]

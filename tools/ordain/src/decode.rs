@@ -7,9 +7,9 @@ use super::{Failure, output};
 
 /// Convert a protobuf message to JSON.
 ///
-/// Nested messages are decoded too: the envelopes of a block, their payloads and headers, the values and policies of a
-/// config. jq can filter and edit them, and ordain encode converts the result back. The JSON is that of configtxlator.
-/// Signatures, certificates and hashes stay base64.
+/// Nested messages are also decoded, including a block's envelopes, their payloads and headers, and a config's values
+/// and policies. The output can be edited with jq and converted back with ordain encode. The JSON format matches
+/// configtxlator's. Signatures, certificates and hashes remain base64-encoded.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain decode common.Block --input mychannel.block
@@ -21,10 +21,10 @@ pub(super) struct Args {
     /// Full name of the message's type, such as common.Block, common.Config or common.Envelope.
     #[arg(value_name = "TYPE", required_unless_present_any = ["list", "type_flag"])]
     type_name: Option<String>,
-    /// The type, in configtxlator's syntax.
+    /// Message type (for compatibility with configtxlator).
     #[arg(long = "type", value_name = "TYPE", hide = true, conflicts_with = "type_name")]
     type_flag: Option<String>,
-    /// List the names of all types instead.
+    /// List all supported message types.
     #[arg(long)]
     list: bool,
     /// Show undecodable content as base64 instead of failing.

@@ -10,11 +10,11 @@ use protos::wire::common::Config;
 use super::files::{self, Output};
 use super::{Failure, decode};
 
-/// Compute the config update that turns one config into another.
+/// Compute the config update between two configs.
 ///
-/// Edit a copy of the current config, and compute the common.ConfigUpdate to submit. The versions in the edited file do
-/// not matter: the update gets the right ones. It is not signed and has no envelope yet. The result is the same as that
-/// of configtxlator.
+/// Edit a copy of the current config, then compute the common.ConfigUpdate to submit. Version numbers in the edited
+/// file are ignored and computed automatically. The update is not signed or wrapped in an envelope. The output is
+/// identical to configtxlator's.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain diff --channel mychannel --original config.pb --updated edited.pb --output update.pb
@@ -27,7 +27,7 @@ use super::{Failure, decode};
     ordain encode common.Config --input edited.json --output edited.pb
     ordain diff --channel mychannel --original config.pb --updated edited.pb --output update.pb")]
 pub(super) struct Args {
-    /// Channel that the update is for.
+    /// Name of the channel to update.
     #[arg(long, value_name = "NAME", alias = "channel_id")]
     channel: String,
     /// Current config: a serialized common.Config.
@@ -36,7 +36,7 @@ pub(super) struct Args {
     /// Edited config: a serialized common.Config.
     #[arg(long, value_name = "FILE")]
     updated: PathBuf,
-    /// Show the update as JSON, to read it before it is submitted.
+    /// Print the update as JSON for review.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -62,6 +62,6 @@ fn config(path: &Path) -> Result<Config, Failure> {
         .and_then(|()| Config::decode(&content[..]))
         .map_err(|error| {
             Failure::new(format!("{}: not a common.Config: {error}", path.display()))
-                .hint("ordain encode common.Config converts a JSON config to this format")
+                .hint("convert a JSON config to this format with ordain encode common.Config")
         })
 }

@@ -27,10 +27,10 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Diagnose a cluster and suggest fixes.
 ///
-/// Checks the nodes from outside, as an operator or a peer sees them: readiness (/readyz), clocks and versions. For
-/// each channel, checks that the consenters are reachable; that their TLS certificates are valid, trusted, listed in
-/// the config and not about to expire; that BFT identities are valid and match the nodes; and that there is a quorum.
-/// Changes nothing. Run orderer doctor on a node's own machine to check its files, ports and settings.
+/// Checks the nodes remotely, as an operator or a peer sees them: readiness (/readyz), clocks and versions. For each
+/// channel, checks that the consenters are reachable; that their TLS certificates are valid, trusted, listed in the
+/// config and not about to expire; that BFT identities are valid and match the nodes; and that there is a quorum. The
+/// command is read-only. Run orderer doctor on a node's own machine to check its files, ports and settings.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain doctor -c ordain-quickstart/connection.json
@@ -105,7 +105,7 @@ async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Findi
             Err(reason) => findings.push(Finding::warning(
                 Code::ConfigUnavailable,
                 format!("channel {name}"),
-                format!("its config cannot be fetched, so its consenters were not checked: {reason}"),
+                format!("cannot fetch the channel config, so the consenters were not checked: {reason}"),
             )),
         }
     }
@@ -155,7 +155,7 @@ async fn newest_config(
     file: Option<&ConnectionFile>,
 ) -> Result<Bundle, String> {
     let channel = ChannelId::parse(name).map_err(|error| error.to_string())?;
-    let mut reason = "no admin listener is known".to_owned();
+    let mut reason = "no admin listener is configured".to_owned();
     for admin in nodes.iter().filter_map(|node| node.admin.as_ref()) {
         match admin.block(&channel, BlockChoice::Config).await {
             Ok(block) => {
@@ -169,7 +169,7 @@ async fn newest_config(
         return Err(reason);
     };
     let delivered = tokio::time::timeout(CONFIG_TIMEOUT, delivered_config(file, channel)).await;
-    let delivered = delivered.unwrap_or_else(|_| Err(format!("no block within {CONFIG_TIMEOUT:?}")));
+    let delivered = delivered.unwrap_or_else(|_| Err(format!("no block received within {CONFIG_TIMEOUT:?}")));
     delivered.map_err(|error| format!("{reason}; {error}"))
 }
 

@@ -24,10 +24,10 @@ pub(super) struct Args {
     /// Full name of the message's type, such as common.Config or common.Envelope.
     #[arg(value_name = "TYPE", required_unless_present = "type_flag")]
     type_name: Option<String>,
-    /// The type, in configtxlator's syntax.
+    /// Message type (for compatibility with configtxlator).
     #[arg(long = "type", value_name = "TYPE", hide = true, conflicts_with = "type_name")]
     type_flag: Option<String>,
-    /// Accept base64 where ordain decode --lenient writes it.
+    /// Accept base64 for nested messages, as written by ordain decode --lenient.
     #[arg(long)]
     lenient: bool,
     #[command(flatten)]

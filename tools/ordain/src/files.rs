@@ -22,7 +22,7 @@ const STDOUT: &str = "/dev/stdout";
 /// The input of a command; standard input by default.
 #[derive(Debug, clap::Args)]
 pub(super) struct Input {
-    /// File to read; standard input if not given.
+    /// Input file [default: standard input].
     #[arg(long, value_name = "FILE")]
     input: Option<PathBuf>,
 }
@@ -30,7 +30,7 @@ pub(super) struct Input {
 /// The output of a command; standard output by default.
 #[derive(Debug, clap::Args)]
 pub(super) struct Output {
-    /// File to write, only on success; standard output if not given.
+    /// Output file, written only on success [default: standard output].
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }

@@ -33,7 +33,7 @@ pub(super) struct Args {
     /// Print the result as one JSON object.
     #[arg(long)]
     json: bool,
-    /// Folder for the index [default: ordain in the user's cache].
+    /// Folder for the index [default: ordain in the user's cache folder].
     #[arg(long, value_name = "DIR")]
     cache: Option<PathBuf>,
     #[command(flatten)]
@@ -93,7 +93,7 @@ async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Resul
     Err(Failure::new(format!(
         "a node reported the id in block {block}, but the verified block does not contain it"
     ))
-    .hint("the node is faulty; select another one with --orderer, and use an empty folder as --cache"))
+    .hint("the node is faulty; select another node with --orderer, and pass an empty folder to --cache"))
 }
 
 /// Updates the index from the first node that delivers all its blocks, and returns it with that node's height.
@@ -120,7 +120,7 @@ async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionI
             outcome => return Ok(outcome?),
         }
     }
-    let unreachable = || Failure::new("no node is reachable any more").hint("run the command again");
+    let unreachable = || Failure::new("all nodes have become unreachable").hint("run the command again");
     Err(errors.into_iter().next().unwrap_or_else(unreachable))
 }
 
@@ -132,10 +132,9 @@ async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Lo
         Lookup::Ambiguous => {
             Err(Failure::new(format!("several ids start with {id}")).hint("specify a longer prefix"))
         }
-        Lookup::Missing => Err(Failure::new(format!(
-            "the id was not found in the blocks up to {}",
-            height - 1
-        ))
-        .hint("check the id and the channel; a pending transaction may still be committed")),
+        Lookup::Missing => Err(
+            Failure::new(format!("the id was not found in blocks up to {}", height - 1))
+                .hint("check the id and the channel; a pending transaction may still be committed"),
+        ),
     }
 }

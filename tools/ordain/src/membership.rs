@@ -56,7 +56,7 @@ pub(crate) async fn wait_for_change(
         consenters: after.len(),
     };
     match goal.wait(channel, &new_nodes, &old_nodes, time_max).await {
-        Ok(()) if added.is_empty() => eprintln!("{channel} orders with {} consenters", after.len()),
+        Ok(()) if added.is_empty() => eprintln!("{channel} is running with {} consenters", after.len()),
         Ok(()) => eprintln!("{} is an active member of {channel}", added.join(", ")),
         Err(failure) => output::warn(&[format!("{failure}; run ordain doctor to find the cause")]),
     }
@@ -118,7 +118,7 @@ impl Goal {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        let what = format!("the confirmation that the consenters of {channel} are active");
+        let what = format!("the consenters of {channel} to become active");
         Wait::at_most(Some(time_max)).until(what, poll).await
     }
 

@@ -71,8 +71,8 @@ impl Args {
 /// Sets the log spec if one is given, and returns the active spec.
 async fn log_level(node: &NodeAccess, spec: Option<&str>) -> Result<String, Failure> {
     let operations = node.operations.as_ref().ok_or_else(|| {
-        Failure::usage(format!("no operations listener of {} is known", node.name))
-            .hint("specify the listener with --operations, or as operations in the connection file")
+        Failure::usage(format!("no operations listener is configured for {}", node.name))
+            .hint("specify the listener with --operations, or set operations in the connection file")
     })?;
     if let Some(spec) = spec {
         operations.set_log_spec(spec).await?;

@@ -16,8 +16,8 @@ use super::{Failure, admin_tls};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct NodesArgs {
-    /// Connection file (JSON) with the addresses of all nodes [default: the file that `ORDAIN_CONNECTION` names, or
-    /// ./connection.json]. With --operations or --admin it provides only the TLS settings.
+    /// Connection file (JSON) with the addresses of all nodes [default: the file specified by `ORDAIN_CONNECTION`, or
+    /// ./connection.json]. With --operations or --admin, only its TLS settings are used.
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
     /// Operations listener of a node; may be repeated.
@@ -120,7 +120,7 @@ fn listed(
     let count = operations.len().max(admins.len());
     if count == 0 {
         return Err(Failure::usage("no node specified").hint(
-            "specify a connection file with -c, or listeners of nodes with --operations and --admin; the \
+            "specify a connection file with -c, or the nodes' listeners with --operations and --admin; the \
              orderer logs the address of its operations listener",
         ));
     }

@@ -138,7 +138,7 @@ fn genesis_never_lists_several_nodes_for_solo() {
         let refused = ordain(folder.path(), &format!("genesis --channel mych {options}"));
         assert_eq!(refused.status.code(), Some(2));
         assert!(
-            stderr(&refused).contains("one node, but 2 are given"),
+            stderr(&refused).contains("one node, but 2 were specified"),
             "{options}"
         );
     }
@@ -275,7 +275,7 @@ fn invalid_command_line_exits_with_2() {
     for (arguments, word) in [
         ("deliver --channel ch", "--msp-id"),
         ("deliver --from latest", "latest"),
-        ("deliver --from 5 --to 3", "--from 5 comes after --to 3"),
+        ("deliver --from 5 --to 3", "--from 5 is greater than --to 3"),
         ("deliver --json --format table", "--format"),
         ("broadcast --in-flight 0", "--in-flight"),
         ("broadcast --acknowledge soon", "soon"),

@@ -129,7 +129,7 @@ pub enum Reason {
     #[error("messages are nested deeper than {DEPTH_MAX}")]
     TooDeep,
     /// The header specifies a type for which no message type is known.
-    #[error("no message type is known for data of header type {0}")]
+    #[error("unknown message type for data with header type {0}")]
     PayloadType(i32),
     /// The header, which determines the type of the data, is missing.
     #[error("cannot determine the message type of data without a header")]
@@ -150,13 +150,13 @@ pub enum Reason {
     #[error("data model {0} is not known")]
     DataModel(i32),
     /// A config value is unknown in its group.
-    #[error("no config value of this name is known here")]
+    #[error("unknown config value for this group")]
     UnknownValue,
     /// A config group is unknown in its parent group.
-    #[error("no config group of this name is known here")]
+    #[error("unknown config group at this level")]
     UnknownGroup,
     /// A map whose entries have no known meaning.
-    #[error("no entry is known here")]
+    #[error("unexpected map entry")]
     UnknownEntry,
     /// A timestamp is out of range.
     #[error("timestamp of {seconds} s and {nanos} ns is outside the years 1 to 9999")]
@@ -206,7 +206,7 @@ pub enum Reason {
     #[error("{0:?} is not valid base64")]
     Base64(String),
     /// A timestamp is not valid RFC 3339.
-    #[error("{0:?} is not a time such as 2026-03-01T01:02:03.5Z")]
+    #[error("{0:?} is not an RFC 3339 timestamp, such as 2026-03-01T01:02:03.5Z")]
     Timestamp(String),
     /// The field is of a kind that no Ordain message uses.
     #[error("fields of this kind are not supported")]

@@ -11,7 +11,7 @@ use super::error::Reason;
 /// Maximum number of values in a JSON document. A config has about 200 per organisation.
 pub(super) const VALUES_MAX: usize = 1_000_000;
 /// The error text for too many values, which must be a static string.
-pub(super) const VALUES_EXPECTED: &str = "at most 1000000 values in the whole text";
+pub(super) const VALUES_EXPECTED: &str = "at most 1000000 values in the input";
 
 /// Minimum number of bytes per field in a message with more than [`LIST_ELEMENTS_FLOOR`] fields. Any signed envelope is
 /// larger than this minimum.

@@ -159,7 +159,7 @@ impl Read {
             (Kind::String, Json::Text(text)) => Value::String(text),
             (Kind::String, other) => return Err(expected("a string", &other)),
             (Kind::Bytes, Json::Text(text)) => Value::Bytes(bytes(&text)?),
-            (Kind::Bytes, other) => return Err(expected("bytes as base64", &other)),
+            (Kind::Bytes, other) => return Err(expected("a base64 string", &other)),
             (Kind::Enum(names), Json::Text(name)) => match names.get_value_by_name(&name) {
                 Some(known) => Value::EnumNumber(known.number()),
                 None => return Err(unknown_enum_name(names, &name)),

@@ -39,7 +39,7 @@ fn errors_name_member_and_reason() {
         (
             "common.Config",
             r#"{"channel_group":{"groups":{"Foo":{}}}}"#,
-            "/channel_group/groups/Foo: no config group of this name is known here",
+            "/channel_group/groups/Foo: unknown config group at this level",
         ),
         (
             "common.SignaturePolicy",
@@ -226,7 +226,7 @@ fn an_organisation_is_shown_with_its_values() {
     let refused = group(&org, Organisation::Application).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "/values/Endpoints/value: no config value of this name is known here"
+        "/values/Endpoints/value: unknown config value for this group"
     );
 }
 

@@ -202,6 +202,6 @@ fn read_genesis(path: &Path) -> Result<SealedBlock, Error> {
         source,
     })?;
     SealedBlock::from_bytes(bytes.into()).map_err(|error| Error::Untrusted {
-        reason: format!("{} does not contain a block: {error}", path.display()),
+        reason: format!("{} is not a valid block file: {error}", path.display()),
     })
 }

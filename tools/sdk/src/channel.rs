@@ -135,7 +135,7 @@ impl Channel {
     /// Fetches one block, if it exists.
     pub(crate) async fn block(&self, connection: &Connection, seek: Seek) -> Result<SealedBlock, NodeError> {
         let mut stream = DeliverStream::new(connection, self.signer.clone(), seek, Resume::NEVER);
-        let late = || NodeError::Temporary("no block arrived in time".to_owned());
+        let late = || NodeError::Temporary("timed out waiting for a block".to_owned());
         let answer = timeout(self.options.silence, stream.next()).await;
         let block = answer.map_err(|_| late())??;
         block.ok_or_else(|| NodeError::Untrusted("the orderer sent no block".to_owned()))

@@ -82,7 +82,10 @@ impl EnvelopeSigner {
 
     /// Signs `data` as a transaction of one of several applications on the channel. The header contains the
     /// application's name, so that other applications can skip the data.
-    #[expect(clippy::needless_pass_by_value, reason = "the released signature")]
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "changing the signature would break the public API"
+    )]
     pub fn message(&self, application: &str, data: Bytes) -> SignedEnvelope {
         self.identity
             .until_signed(|| self.try_message(application, data.clone()))
@@ -96,7 +99,10 @@ impl EnvelopeSigner {
     }
 
     /// Signs `data` with a header of type `kind`. With Ed25519, the result is deterministic.
-    #[expect(clippy::needless_pass_by_value, reason = "the released signature")]
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "changing the signature would break the public API"
+    )]
     pub fn sign(&self, kind: HeaderType, data: Bytes, nonce: Nonce, now: SystemTime) -> SignedEnvelope {
         self.identity
             .until_signed(|| self.try_sign(kind, data.clone(), nonce, now))

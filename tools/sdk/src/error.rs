@@ -33,8 +33,8 @@ pub enum Error {
     /// A submission may have been committed, or may still be, but was not found in a block in time. Look for `tx_id` among
     /// the transactions before you submit the same data again.
     #[error(
-        "the outcome of transaction {tx_id} is unknown: {reason}; look for it among the transactions before \
-         you submit the same data again"
+        "the outcome of transaction {tx_id} is unknown: {reason}; check whether it was committed before \
+         resubmitting the same data"
     )]
     Unknown {
         /// Id of the transaction.

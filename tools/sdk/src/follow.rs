@@ -123,7 +123,7 @@ impl Transactions {
         let Some(cursor) = &mut self.cursor else {
             return Err(Error::Cursor {
                 path: PathBuf::new(),
-                reason: "no cursor file was specified; start with Start::from_cursor".to_owned(),
+                reason: "no cursor file was specified; use Start::from_cursor".to_owned(),
             });
         };
         match (&self.block, self.last) {

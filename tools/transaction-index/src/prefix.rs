@@ -18,10 +18,10 @@ pub struct IdPrefix(String);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdPrefixError {
     /// The string contains a character that is not a hexadecimal digit.
-    #[error("{0:?} is not a hexadecimal digit; an id has 64 digits from 0 to f")]
+    #[error("{0:?} is not a hexadecimal digit; an id consists of 64 hexadecimal digits")]
     Character(char),
     /// The string has too few or too many digits.
-    #[error("an id has 64 digits from 0 to f, of which at least {DIGITS_MIN} are needed; found {0}")]
+    #[error("expected {DIGITS_MIN} to 64 hexadecimal digits, found {0}")]
     Length(usize),
 }
 

@@ -38,7 +38,7 @@ impl Progress {
         let reason = info.reason.as_ref().map(|reason| format!(" ({reason})"));
         let (height, all) = (info.height, newest.saturating_add(1));
         Self::Behind(format!(
-            "it has {height} blocks of {all}{}",
+            "the node has {height} of {all} blocks{}",
             reason.unwrap_or_default()
         ))
     }
@@ -144,7 +144,7 @@ impl Session {
             };
             Ok::<_, Failure>(match admin.info(self.signer.channel()).await {
                 Err(AdminError::Refused { status: 404, .. }) => Progress::Behind(format!(
-                    "it has not joined, and has 0 blocks of {}",
+                    "the node has not joined the channel and has 0 of {} blocks",
                     newest.saturating_add(1)
                 )),
                 info => Progress::of(&info?, newest),

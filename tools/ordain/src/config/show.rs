@@ -9,7 +9,7 @@ use super::report::Report;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Showing")]
 pub(super) struct ShowArgs {
-    /// Print one JSON object on one line, at the end, instead of text.
+    /// Print the result as a single-line JSON object instead of text.
     #[arg(long)]
     json: bool,
     /// Show the versions of changed elements.

@@ -15,10 +15,10 @@ use super::file;
 use super::session::{Login, Session};
 use super::signers::{self, SignAs};
 
-/// Sign an update in a file.
+/// Sign a config update file.
 ///
-/// The update and its existing signatures are preserved byte for byte, and the file keeps its mode. A node is needed
-/// only to look up the MSP id of an MSP folder, or to determine which administrators of the connection file must sign.
+/// The update and its existing signatures are preserved byte for byte, as are the file's permissions. A node is needed
+/// only to look up the MSP id of an MSP folder, or to determine which administrators in the connection file must sign.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp
@@ -26,8 +26,8 @@ use super::signers::{self, SignAs};
 pub(super) struct Args {
     /// The update file, as written by commands such as set-batch with --output.
     file: PathBuf,
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
-    /// connection file, and the administrators of its organisation and of the nodes if needed].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,
     #[command(flatten)]
@@ -80,7 +80,7 @@ async fn sign_by_default(
     match async { Session::log_in(login).await?.config().await }.await {
         Ok(current) => signers::add_administrators(update, &origin, &current.bundle)?,
         Err(failure) => output::warn(&[format!(
-            "cannot check whether an administrator must sign, so pass --sign-as if needed: {failure}"
+            "cannot check whether an administrator must sign: {failure}; pass --sign-as if a signature is needed"
         )]),
     }
     Ok(own)

@@ -21,7 +21,7 @@ use super::session::{Login, Session};
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
 
-/// A task, with the arguments of its edit.
+/// A config task and its arguments.
 #[derive(Debug, Args)]
 pub(super) struct Task<E: Edit> {
     #[command(flatten)]
@@ -35,8 +35,8 @@ pub(super) struct Task<E: Edit> {
 /// Options common to all config changes.
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
-    /// connection file, and the administrators of its organisation and of the nodes if needed].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     pub(super) sign_as: Vec<SignAs>,
     /// Write the update to this file for others to sign (ordain config sign), and do not submit it.
@@ -157,7 +157,7 @@ fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure>
     let refusal =
         format!("{path} would refer to {msp_id}, but the channel has no organisation with this MSP id");
     Err(Failure::new(refusal).hint(format!(
-        "the channel has {}; add a new organisation before referring to it in a policy",
+        "the channel has {}; add the organisation before referring to it in a policy",
         known.join(", ")
     )))
 }

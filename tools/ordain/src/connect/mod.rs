@@ -21,7 +21,7 @@ pub(super) use wait::{NOTICE_DELAY, Wait};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct ConnectionArgs {
-    /// Channel.
+    /// Name of the channel.
     #[arg(long, value_name = "NAME")]
     channel: Option<String>,
     #[command(flatten)]
@@ -96,17 +96,17 @@ impl ReadArgs {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct NodeArgs {
-    /// Connection file (JSON); the following flags override it [default: the file that `ORDAIN_CONNECTION` names, or
-    /// ./connection.json, unless --orderer is an address that it does not list].
+    /// Connection file (JSON); the flags below override its values [default: the file specified by `ORDAIN_CONNECTION`,
+    /// or ./connection.json; ignored if it does not list the --orderer address].
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
     /// Orderer to connect to.
     #[arg(short, long, value_name = "HOST:PORT")]
     orderer: Option<String>,
-    /// MSP folder of the user who signs (with signcerts and keystore).
+    /// MSP folder of the signing user (containing signcerts and keystore).
     #[arg(long, value_name = "DIR")]
     msp: Option<PathBuf>,
-    /// MSP id of that user's organisation.
+    /// MSP id of the signing user's organisation.
     #[arg(long, value_name = "ID")]
     msp_id: Option<String>,
     #[command(flatten)]
@@ -115,7 +115,7 @@ pub(super) struct NodeArgs {
 
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct TlsArgs {
-    /// TLS CAs to trust (PEM). Without any, the connection does not use TLS.
+    /// TLS CA certificates to trust (PEM). If none are specified, TLS is disabled.
     #[arg(long, value_name = "FILE", visible_alias = "ca-file")]
     ca: Option<PathBuf>,
     /// TLS client certificate (PEM).
@@ -185,9 +185,9 @@ impl NodeArgs {
         };
         let missing = |what: &str| {
             Failure::usage(format!("{what} is missing")).hint(
-                "specify a connection file with -c (orderer quickstart writes one), or --orderer, --channel, \
-                 --msp and --msp-id. The default connection file applies only if it lists the address of \
-                 --orderer",
+                "specify a connection file with -c (orderer quickstart creates one), or pass --orderer, \
+                 --channel, --msp and --msp-id. The default connection file is used only if it lists the \
+                 --orderer address",
             )
         };
         let file_identity = file.as_ref().map(|file| file.identity.clone());

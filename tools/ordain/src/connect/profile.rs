@@ -25,7 +25,7 @@ impl NodeArgs {
             return match profile.channels()[..] {
                 [] => lacks("has no channel", "specify the channel with --channel"),
                 ref channels => lacks(
-                    &format!("has the channels {}", channels.join(", ")),
+                    &format!("lists multiple channels: {}", channels.join(", ")),
                     "choose one with --channel",
                 ),
             };

@@ -97,8 +97,8 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
     let stale = tip.filter(|tip| !tip.is_fresh);
     if let Some(number) = stale.map(|tip| tip.height.saturating_sub(1)) {
         eprintln!(
-            "no node is currently ordering {channel}; {address} has the blocks up to {number}, and there may \
-             be newer ones"
+            "no node is currently ordering {channel}; {address} has blocks up to {number}, but there may be \
+             newer blocks"
         );
     }
     Ok(ConnectedOrderer {

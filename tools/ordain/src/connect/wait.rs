@@ -45,7 +45,7 @@ impl Wait {
         };
         answered.map_err(|_| {
             Failure::new(format!("timed out after {time_max:?} waiting for {what}"))
-                .hint("ordain status shows whether the nodes are healthy; --timeout sets how long to wait")
+                .hint("run ordain status to check the health of the nodes, or increase --timeout")
         })
     }
 }

@@ -13,16 +13,16 @@ use super::{Failure, members, output};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    next_help_heading = "Organisations, without a file",
+    next_help_heading = "Organisation options (without a config file)",
     group(ArgGroup::new("organisations").args(["orderer_org", "org"]).multiple(true))
 )]
 pub(super) struct OrgFlags {
-    /// Orderer organisation: MSP id, domain, number of nodes (1) and users (0). Nodes are named orderer0.DOMAIN,
-    /// orderer1.DOMAIN, ... May be repeated.
+    /// Orderer organisation: MSP id, domain, number of nodes (default 1) and users (default 0). Nodes are named
+    /// orderer0.DOMAIN, orderer1.DOMAIN, ... May be repeated.
     #[arg(long, value_name = "MSPID:DOMAIN[:nodes=N][:users=N]")]
     orderer_org: Vec<OrgArg>,
-    /// Application organisation: MSP id, domain, number of users (1) and peers (0). Users are named User1@DOMAIN, ...
-    /// May be repeated.
+    /// Application organisation: MSP id, domain, number of users (default 1) and peers (default 0). Users are named
+    /// User1@DOMAIN, ... May be repeated.
     #[arg(long, value_name = "MSPID:DOMAIN[:users=N][:peers=N]")]
     org: Vec<OrgArg>,
     /// Type of all keys [default: p256 for --orderer-org, since BFT requires it; ed25519 for --org].
@@ -82,14 +82,14 @@ impl FromStr for OrgArg {
             let (key, number) = part.split_once('=').unwrap_or((part, ""));
             let number = number
                 .parse()
-                .map_err(|_| format!("{part:?} should be {key}=NUMBER"))?;
+                .map_err(|_| format!("invalid option {part:?}: expected {key}=NUMBER"))?;
             if i64::from(number) > COUNT_MAX {
                 return Err(format!("{part:?} exceeds the limit of {COUNT_MAX}"));
             }
             match key {
                 "nodes" | "peers" => org.nodes = Some(number),
                 "users" => org.users = Some(number),
-                _ => return Err(format!("{key:?} is neither nodes, peers nor users")),
+                _ => return Err(format!("unknown option {key:?}: expected nodes, peers or users")),
             }
         }
         Ok(org)
@@ -105,7 +105,8 @@ impl OrgArg {
     pub(crate) fn check_name(&self) -> Result<(), String> {
         configtx::tree::check_key(&self.msp_id).map_err(|error| {
             let id = &self.msp_id;
-            format!("{id:?} cannot name an organisation in a channel config: {error}; use only ASCII letters, digits, '.' and '-'")
+            format!("{id:?} is not a valid organisation name in a channel config: {error}; use only ASCII letters, \
+                 digits, '.' and '-'")
         })
     }
 

@@ -27,9 +27,9 @@ const FLAGS_TREE: &str = "crypto";
 /// nodes and users. Keys are PKCS#8 and readable only by their owner. Existing files are never deleted or overwritten,
 /// and a failed run leaves nothing behind.
 ///
-/// Describe the organisations with flags, or in a crypto-config.yaml given with --config.
+/// Specify the organisations with flags, or pass a crypto-config.yaml file with --config.
 ///
-/// For trials and tests. In production, keep the keys of certificate authorities elsewhere.
+/// Intended for evaluation and testing. In production, store the CA keys separately.
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -61,7 +61,7 @@ enum Action {
     Generate(Generate),
     Extend(Extend),
     Renew(renew::Args),
-    /// Print a crypto-config.yaml to start from, with all keys explained.
+    /// Print a crypto-config.yaml template that documents every key.
     ///
     /// Example: ordain crypto template > crypto-config.yaml
     #[command(visible_alias = "showtemplate")]
@@ -70,8 +70,9 @@ enum Action {
 
 /// Create organisations; without --config or organisation flags, use the template.
 ///
-/// With a file, keys default to ECDSA (P-256). With flags, they default to P-256 for orderer organisations and Ed25519
-/// for the others; --key overrides this. With a file, the domain of each peer organisation is printed.
+/// With a config file, keys default to ECDSA (P-256). With flags, they default to P-256 for orderer organisations and
+/// Ed25519 for the others; --key overrides this. When a config file is used, the command prints the domain of each peer
+/// organisation.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto generate --config crypto-config.yaml --output crypto-config
@@ -81,7 +82,7 @@ enum Action {
 Create them again, keeping the old ones as crypto-config/.../DOMAIN.old:
   ordain crypto generate --config crypto-config.yaml --replace")]
 struct Generate {
-    /// crypto-config.yaml; ordain crypto template prints one.
+    /// Path to crypto-config.yaml; run ordain crypto template for an example.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["orderer_org", "org", "key", "san"])]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -95,7 +96,7 @@ struct Generate {
     replace: bool,
 }
 
-/// Add organisations, nodes and users that the file lists and the folder does not have yet.
+/// Add the organisations, nodes and users from the config file that do not exist yet.
 ///
 /// The existing CAs issue the new certificates. Roles and additional names such as localhost are copied from the
 /// organisation's other nodes, regardless of the file. Existing files are not changed.
@@ -106,7 +107,7 @@ struct Generate {
   Raise a Count in crypto-config.yaml, or add an organisation; then
     ordain crypto extend --config crypto-config.yaml --input crypto-config")]
 struct Extend {
-    /// crypto-config.yaml with everything that should exist.
+    /// Path to a crypto-config.yaml that lists both the existing and the new identities.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     /// Folder with the existing organisations.
@@ -124,10 +125,11 @@ impl Args {
                 config::TEMPLATE.trim_end(),
                 &json!({"template": config::TEMPLATE}),
             ),
-            None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation specified").hint(
-                "specify one with --orderer-org MSPID:DOMAIN or --org MSPID:DOMAIN, or pass --config FILE; \
-                 ordain crypto template prints one",
-            )),
+            None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation specified")
+                .hint(
+                    "pass --orderer-org MSPID:DOMAIN, --org MSPID:DOMAIN or --config FILE; run ordain crypto \
+                 template for an example config file",
+                )),
             None => self.generate.run(),
         }
     }
@@ -155,7 +157,9 @@ impl Generate {
         let orgs = if let Some(file) = &self.config {
             read(file)?
         } else {
-            eprintln!("no --config and no organisation: using ordain crypto template");
+            eprintln!(
+                "no config file or organisation specified; using the default template (see ordain crypto template)"
+            );
             config::template()?
         };
         let mut created = Vec::new();

@@ -21,11 +21,11 @@ const ENROLMENT: &str = "msp/signcerts";
 /// A CA that expires sooner than this should be replaced, which requires updating all channels.
 const AUTHORITY_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 
-/// Renew certificates for ten more years, with the same names, and with the same keys or new TLS keys.
+/// Renew certificates for ten years, keeping their names and optionally replacing the TLS keys.
 ///
-/// The CA that issued the old certificates signs the new ones, so its key must be in the folder of identities. A node reloads TLS
-/// certificates automatically, and uses a new enrolment certificate (signcerts) after its next start. Channels need no update unless
-/// the key changes: after --new-key, run ordain config rotate.
+/// The CA that issued the old certificates signs the new ones, so its key must be in the --crypto folder. A node
+/// reloads TLS certificates automatically, and uses a new enrolment certificate (signcerts) after a restart. Channel
+/// configs need to be updated only if the key changes: after --new-key, run ordain config rotate.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew orderer1                        all certificates of this node
@@ -105,7 +105,7 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
             expires: end.to_string(),
         });
     }
-    eprintln!("next, before any of these nodes restarts: ordain config rotate");
+    eprintln!("before restarting any of these nodes, run: ordain config rotate");
     Ok(renewals)
 }
 
@@ -120,7 +120,7 @@ fn key_file(certificate: &Path) -> Result<PathBuf, Failure> {
         certificate.display(),
         key.display()
     ))
-    .hint("--new-key replaces TLS keys that are stored beside their certificates, such as tls/server.key"))
+    .hint("--new-key requires the TLS key to be stored next to its certificate, for example tls/server.key"))
 }
 
 /// Saves a backup copy of `file`. An earlier copy is never overwritten, because a channel may still list that key.
@@ -165,7 +165,7 @@ fn renew(crypto: &Path, file: &Path) -> Result<Renewal, Failure> {
         Ok(renewed) => renewed,
         Err(RenewalError::AuthorityExpires { end }) if is_far_away(&end) => {
             output::step(format!(
-                "{}: unchanged, valid as long as its CA, until {end}",
+                "{}: unchanged; already valid until its CA expires on {end}",
                 file.display()
             ))?;
             return Ok(renewal(false, end));
@@ -191,7 +191,8 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
              a certificate for the same key",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
-            "add a new CA before the old one expires: ordain config set-org-msp accepts an MSP folder with both",
+            "add a new CA before the old one expires: run ordain config set-org-msp with an MSP folder that \
+             contains both CAs",
         ),
         RenewalError::NotPem | RenewalError::Crypto(_) => failure,
     }

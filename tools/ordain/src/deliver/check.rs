@@ -45,7 +45,7 @@ async fn missing_block(node: &Node, first: BlockNumber, error: DeliverError) -> 
             "block {first} does not exist yet: the newest block is {}",
             newest.number()
         ))
-        .hint("--from next --follow waits for new blocks"),
+        .hint("pass --from next --follow to wait for new blocks"),
         _ => error.into(),
     }
 }

@@ -27,11 +27,12 @@ pub(super) use check::read_block;
 /// Read the blocks of a channel, and verify them.
 ///
 /// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
-/// that block, starting from the genesis block if the connection file names one. The last line reports what was
+/// that block, starting from the genesis block if the connection file specifies one. The last line reports what was
 /// verified. If verification fails, the command exits with status 1.
 ///
-/// Blocks are read from a node that orders the channel. If there is none, for example without a majority, they are read
-/// from a node that has them, with a warning that newer blocks may exist. --follow then waits until ordering resumes.
+/// Blocks are read from a node that is ordering the channel. If no such node is available, for example after quorum
+/// loss, they are read from any node that stores them, with a warning that newer blocks may exist. --follow then waits
+/// until ordering resumes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain deliver -c ordain-quickstart/connection.json                    all existing blocks
@@ -40,10 +41,11 @@ pub(super) use check::read_block;
   ordain deliver -c connection.json --from 5 --to 9 --json | jq .entries[].tx_id
   ordain deliver -c connection.json --from 5 --to 5 --save block-5.block")]
 pub(super) struct Args {
-    /// First block: oldest, newest, next (the first new one), or a number.
+    /// First block to read: oldest, newest, next (the next block to be created), or a block number.
     #[arg(long, value_name = "BLOCK", default_value = "oldest")]
     from: From,
-    /// Last block: newest (as of now), or a number; the command waits until that block exists.
+    /// Last block to read: newest (when the command starts), or a block number; the command waits until that block
+    /// exists.
     #[arg(
         long,
         value_name = "BLOCK",
@@ -54,17 +56,17 @@ pub(super) struct Args {
     /// Keep waiting for new blocks.
     #[arg(short, long)]
     follow: bool,
-    /// How long to wait for one block, such as 10s [default: no limit].
+    /// Maximum time to wait for each block, such as 10s [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
-    /// Output format [default: table on a terminal, json elsewhere].
+    /// Output format [default: table on a terminal, otherwise json].
     #[arg(long, value_enum)]
     format: Option<Format>,
     /// Equivalent to --format json.
     #[arg(long, conflicts_with = "format")]
     json: bool,
-    /// Also save each block as received: to this file, or to one file per block if the name contains {} for the block
-    /// number.
+    /// Also save the raw blocks to this file. If the name contains {}, it is replaced with the block number and each
+    /// block is saved separately.
     #[arg(long, visible_alias = "output", value_name = "FILE")]
     save: Option<PathBuf>,
     /// Skip verification.
@@ -93,7 +95,7 @@ impl FromStr for From {
             number => number
                 .parse()
                 .map(Self::Number)
-                .map_err(|_| format!("{number:?} should be oldest, newest, next or a number")),
+                .map_err(|_| format!("invalid block {number:?}: expected oldest, newest, next or a number")),
         }
     }
 }
@@ -113,16 +115,16 @@ impl FromStr for To {
             number => number
                 .parse()
                 .map(Self::Number)
-                .map_err(|_| format!("{number:?} should be newest or a number")),
+                .map_err(|_| format!("invalid block {number:?}: expected newest or a number")),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// A line for each block, and one for each envelope.
+    /// One line per block and one line per envelope.
     Table,
-    /// A line for each block.
+    /// One line per block.
     Blocks,
     /// One JSON object per line, with all data as base64.
     Json,
@@ -175,7 +177,7 @@ impl Args {
     fn check_order(&self) -> Result<(), Failure> {
         match (self.from, self.to) {
             (From::Number(from), To::Number(to)) if from > to => Err(Failure::usage(format!(
-                "--from {from} comes after --to {to}: there is no block to read"
+                "invalid block range: --from {from} is greater than --to {to}"
             ))),
             _ => Ok(()),
         }

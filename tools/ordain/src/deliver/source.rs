@@ -83,7 +83,7 @@ async fn gap(file: &ConnectionFile, due: BlockNumber) -> Failure {
         None => Failure::new(format!(
             "block {due} is missing: {cause}, or the channel was removed"
         ))
-        .hint("ordain channel info shows the first block of a node; continue there with --from"),
+        .hint("run ordain channel info to find the node's first block, and pass that number to --from"),
     }
 }
 
@@ -113,7 +113,7 @@ async fn receive(blocks: &mut Blocks, is_stale: &mut bool) -> Result<Option<Seal
         let from = blocks.orderer();
         if *is_stale {
             eprintln!(
-                "no node is currently ordering the channel; waiting at {from}, and there may be newer blocks"
+                "no node is currently ordering the channel, so there may be newer blocks; waiting on {from}"
             );
         } else {
             eprintln!("ordering has resumed; continuing with {from}");

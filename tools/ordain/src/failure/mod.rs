@@ -32,13 +32,13 @@ const DISTRUST: &str =
     "do not trust this node: compare the block with another node's, and with your genesis block";
 
 /// Advice for a block that a node cannot read.
-const DAMAGED: &str =
-    "ordain doctor identifies the block; docs/operating/recover.md#damaged-blocks explains how to replace it";
+const DAMAGED: &str = "run ordain doctor to identify the corrupt block, and see docs/operating/recover.md#damaged-blocks to replace it";
 
-const MSP_FOLDER: &str = "an MSP folder has the user's certificate in signcerts and the key in keystore";
+const MSP_FOLDER: &str =
+    "an MSP folder must contain the user's certificate in signcerts and the private key in keystore";
 
-const NOT_FOUND: &str = "the block is pruned and not in a readable archive, or the node lacks the channel; ordain channel list shows \
-     the node's channels, and --from starts at a later block";
+const NOT_FOUND: &str = "the block was pruned and is not in a readable archive, or the node has not joined the channel; check the \
+     node's channels with ordain channel list, or start at a later block with --from";
 
 /// Prints a failure, and names the connection file if it was chosen by default.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
@@ -91,8 +91,8 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
 fn unless_certificate_required(error: &impl Display, otherwise: &'static str) -> &'static str {
     let text = error.to_string().to_lowercase().replace(' ', "");
     if text.contains("certificaterequired") {
-        "the node requires a client certificate: pass --client-cert and --client-key, or certificate and key \
-         in the connection file"
+        "the node requires a client certificate: pass --client-cert and --client-key, or set certificate and \
+         key in the connection file"
     } else {
         otherwise
     }
@@ -104,13 +104,13 @@ fn connect(error: &ConnectError) -> Failure {
             "is the node running, and is this the address of its general listener?"
         }
         ConnectError::Tls { .. } => {
-            "check that --ca is the node's TLS CA, that the address is a name in its certificate (otherwise \
-             pass --server-name), and whether the node requires a client certificate (--client-cert, \
-             --client-key)"
+            "check that --ca is the node's TLS CA and that the node's certificate is valid for this address \
+             (otherwise pass --server-name); if the node requires a client certificate, pass --client-cert \
+             and --client-key"
         }
         ConnectError::Name(_) => "specify a host name with --server-name",
         ConnectError::Http { .. } => {
-            "does the node use TLS on this port (then pass --ca), or is it the admin listener?"
+            "pass --ca if the node uses TLS on this port, and check that the address is not the admin listener"
         }
     };
     Failure::new(error).hint(unless_certificate_required(error, hint))
@@ -151,22 +151,25 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
             return Failure::new(error);
         }
         ConnectionFileError::Io { .. } => {
-            "check the path; relative paths start from the working folder, or inside a connection file from \
-             that file's folder. orderer quickstart writes such a file, FOLDER/connection.json"
+            "check the path; relative paths are resolved against the working directory, or against the \
+             connection file's folder if they appear in that file. Run orderer quickstart to create \
+             FOLDER/connection.json"
         }
         ConnectionFileError::Parse { .. } => {
             "expected JSON with the keys channel, identity, orderers, and optionally genesis, identities, \
              tls, admin_tls, operations_tls"
         }
         ConnectionFileError::Channel { .. } => {
-            "a channel's name is a lower-case letter, then lower-case letters, digits, dots and dashes"
+            "a channel name must start with a lower-case letter and contain only lower-case letters, digits, \
+             dots and dashes"
         }
         ConnectionFileError::NoAddress(_) => {
-            "list it under orderers in the connection file, or pass --orderer or --admin"
+            "add the address under orderers in the connection file, or pass --orderer or --admin"
         }
         ConnectionFileError::HalfPair => "pass --client-cert and --client-key together",
         ConnectionFileError::Address(_) => {
-            "specify host and port, such as localhost:7050; where -o means --orderer, specify an output file with --output"
+            "specify a host and port, such as localhost:7050; in commands where -o means --orderer, specify \
+             an output file with --output"
         }
         ConnectionFileError::Tls {
             source: TlsError::Pair(_),
@@ -186,11 +189,11 @@ fn deliver(error: &DeliverError) -> Failure {
         DeliverError::Refused { status: 403 } => failure.hint("check --msp, --msp-id and the channel"),
         DeliverError::Refused { status: 500 } => failure.hint(DAMAGED),
         DeliverError::Refused { status: 503 } => {
-            failure.hint("ordain channel info shows the node's status in the channel")
+            failure.hint("run ordain channel info to check the node's status in the channel")
         }
         DeliverError::Broken { .. } => failure.hint(unless_certificate_required(
             error,
-            "is the node still running? --from continues from any block",
+            "check that the node is still running, then resume with --from",
         )),
         _ => failure,
     }
@@ -207,14 +210,14 @@ fn client_library(error: &sdk::Error) -> Failure {
     match error {
         sdk::Error::File(error) => connection_file(error),
         sdk::Error::Unavailable { reason } => {
-            Failure::new(reason).hint("is a node still running? --from continues from any block")
+            Failure::new(reason).hint("check that at least one node is running, then resume with --from")
         }
         sdk::Error::Refused { status, .. } if status == "INTERNAL_SERVER_ERROR" => {
             Failure::new(error).hint(DAMAGED)
         }
         sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => Failure::new(error).hint(NOT_FOUND),
         sdk::Error::Refused { .. } => Failure::new(error).hint(
-            "check --msp, --msp-id and the channel's name; ordain channel list shows the node's channels",
+            "check --msp, --msp-id and the channel name; run ordain channel list to see the node's channels",
         ),
         _ => Failure::new(error),
     }
@@ -240,9 +243,8 @@ fn verify(error: &VerifyError) -> Failure {
 fn copy(error: &CopyError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        CopyError::Broken { .. } | CopyError::Newest { .. } => {
-            failure.hint("the file was not changed: keep it, and start a new copy under another name")
-        }
+        CopyError::Broken { .. } | CopyError::Newest { .. } => failure
+            .hint("the file was not changed; keep it, and start a new backup with a different file name"),
         CopyError::InUse { .. } => {
             failure.hint("wait for the other backup to finish, then run the command again to resume")
         }
@@ -253,7 +255,9 @@ fn copy(error: &CopyError) -> Failure {
 fn append(error: &AppendError) -> Failure {
     match error {
         AppendError::Verify(error) => verify(error),
-        AppendError::Disk(_) => Failure::new(error).hint("the copy is still valid; run the command again"),
+        AppendError::Disk(_) => {
+            Failure::new(error).hint("the backup file is still valid; run the command again")
+        }
     }
 }
 
@@ -267,9 +271,11 @@ fn fetch(error: &FetchError) -> Failure {
 fn wait(error: &WaitError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        WaitError::Overtaken { .. } => failure.hint("repeat the command: it then starts from the new config"),
+        WaitError::Overtaken { .. } => {
+            failure.hint("run the command again to apply the change to the new config")
+        }
         WaitError::Timeout { .. } => {
-            failure.hint("ordain config explain FILE shows whether the update still applies")
+            failure.hint("run ordain config explain FILE to check whether the update still applies")
         }
         _ => failure,
     }
@@ -292,7 +298,7 @@ fn json(error: &JsonError) -> Failure {
     let failure = Failure::new(error);
     match error {
         JsonError::UnknownType { .. } | JsonError::EnumType { .. } => {
-            failure.hint("ordain decode --list shows all types")
+            failure.hint("run ordain decode --list to see all supported types")
         }
         _ => failure,
     }
@@ -310,7 +316,7 @@ fn console(error: &ordain_console::Error) -> Failure {
     match error {
         ordain_console::Error::Connection(error) => connection_file(error),
         ordain_console::Error::NeedsTls { .. } => Failure::usage(error)
-            .hint("pass --tls-cert and --tls-key, or leave out --listen and put a proxy in front"),
+            .hint("pass --tls-cert and --tls-key, or omit --listen and use a reverse proxy"),
         ordain_console::Error::Tls(_) => Failure::new(error),
         ordain_console::Error::Listen { .. } => Failure::new(error).hint("choose another port with --port"),
     }
@@ -320,7 +326,7 @@ fn genesis(error: &GenesisSpecError) -> Failure {
     let failure = Failure::new(error);
     match error {
         GenesisSpecError::Ed25519Consenter { .. } => {
-            failure.hint("ordain crypto --key p256 creates identities that BFT accepts")
+            failure.hint("create BFT-compatible identities with ordain crypto --key p256")
         }
         _ => failure,
     }

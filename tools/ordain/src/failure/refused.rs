@@ -11,7 +11,7 @@ const BODY_TOO_LARGE: &str = "request body too large";
 const MESSAGE_TOO_LARGE: &str = "received message larger than max";
 const ENVELOPE_TOO_LARGE: &str = "exceeds maximum allowed";
 
-pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, and a config is one envelope: send smaller \
+pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, including config envelopes; send smaller \
      envelopes, or raise the limit with ordain config set-batch --absolute-bytes";
 
 /// Whether this is the reason for an envelope that is too large for the channel.
@@ -22,11 +22,12 @@ pub(crate) fn is_above_absolute_max(reason: &str) -> bool {
 /// Advice for unanswered envelopes after a stream broke with this error.
 fn after_break(text: &str) -> &'static str {
     if text.contains(MESSAGE_TOO_LARGE) {
-        "the first unanswered envelope is too large, and neither it nor any after it was ordered. The node \
-         rejects messages larger than General.MaxRecvMsgSize: send smaller envelopes, or raise that limit in \
-         the node's orderer.yaml and restart the node"
+        "the first unacknowledged envelope is too large, so neither it nor any later envelope was ordered. \
+         The node rejects messages larger than General.MaxRecvMsgSize: send smaller envelopes, or raise that \
+         limit in the node's orderer.yaml and restart the node"
     } else {
-        "the unanswered envelopes may or may not have been ordered; look for their ids with ordain find before sending them again"
+        "the unacknowledged envelopes may or may not have been ordered; look up their ids with ordain find \
+         before resending them"
     }
 }
 
@@ -43,17 +44,17 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         }
         AdminError::Transport { .. } => failure.hint(unless_certificate_required(
             error,
-            "is this the address of the node's admin listener? If it uses TLS, add -c with a connection file \
-             that has admin_tls, or pass --ca, --client-cert and --client-key from the orderer \
-             organisation's TLS CA",
+            "is this the address of the node's admin listener? If it uses TLS, pass -c with a connection \
+             file that sets admin_tls, or pass --ca, --client-cert and --client-key with certificates issued \
+             by the orderer organisation's TLS CA",
         )),
         AdminError::Refused {
             status: 405, reason, ..
         } if reason.starts_with("invalid request method") => {
-            failure.hint("this operation is supported by Ordain nodes only, not by Fabric's")
+            failure.hint("this operation is supported by Ordain nodes only, not by Fabric orderers")
         }
         AdminError::Refused { status: 404, .. } => {
-            failure.hint("ordain channel list shows the node's channels")
+            failure.hint("run ordain channel list to see the node's channels")
         }
         AdminError::Refused {
             status: 405, reason, ..
@@ -61,7 +62,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
             failure.hint("the node has already joined this channel; see ordain channel info NAME")
         }
         AdminError::Refused { status: 405, .. } => {
-            failure.hint("ordain channel info NAME shows the node's role and status in the channel")
+            failure.hint("run ordain channel info NAME to check the node's role and status in the channel")
         }
         _ => failure,
     }
@@ -71,20 +72,19 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
     let failure = Failure::new(error);
     match error {
         BroadcastError::Refused { status: 403, .. } => failure.hint(
-            "the identity does not meet the channel's writers policy. Usually clients and administrators may write, \
-             peers may not, and the role is an OU of the certificate in lower case: check --msp, --msp-id and the \
-             channel",
+            "the identity does not satisfy the channel's writers policy; check --msp, --msp-id and the \
+             channel. Usually clients and administrators may write, but peers may not; the role is taken \
+             from a lower-case OU in the certificate",
         ),
         // Avoid the word "refused": the user would send the envelope again.
         BroadcastError::Refused { index, status, info } if error.is_outcome_unknown() => {
             let status = status_name(*status);
             failure
                 .with_message(format!("envelope {index} is not confirmed: {status} {info}"))
-                .hint("it may still be ordered: look for it with ordain find before you send it again")
+                .hint("the envelope may still be ordered; look it up with ordain find before resending it")
         }
-        BroadcastError::Refused { status: 503, .. } => {
-            failure.hint("this node cannot order the channel at the moment: try another node, or retry shortly")
-        }
+        BroadcastError::Refused { status: 503, .. } => failure
+            .hint("this node cannot order the channel at the moment: try another node, or retry shortly"),
         BroadcastError::Refused { info, .. } if is_above_absolute_max(info) => {
             failure.hint(ABOVE_ABSOLUTE_MAX)
         }
@@ -145,7 +145,7 @@ mod tests {
     fn oversized_message_has_known_outcome() {
         let too_large = after_break("received message larger than max (11 vs. 10)");
         assert!(
-            too_large.contains("neither it nor any after it was ordered")
+            too_large.contains("neither it nor any later envelope was ordered")
                 && too_large.contains("General.MaxRecvMsgSize")
         );
         assert!(after_break("the connection is gone").contains("may or may not have been ordered"));

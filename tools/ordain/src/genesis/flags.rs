@@ -40,12 +40,12 @@ pub(super) const IDS: [&str; 13] = [
 ];
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Organisations and consensus from flags")]
+#[command(next_help_heading = "Organisation and consensus options")]
 pub(super) struct FlagArgs {
-    /// Folder that ordain crypto created, with all its organisations.
+    /// Folder created by ordain crypto; all organisations in it are included.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["orderer_org", "org", "endpoint", "consenter", "identity"])]
     crypto: Option<PathBuf>,
-    /// Address of a node of --crypto [default: NAME:7050]. May be repeated.
+    /// Address of a node in the --crypto folder [default: NAME:7050]. May be repeated.
     #[arg(long, value_name = "NAME=HOST:PORT", requires = "crypto")]
     node: Vec<KeyValue<String, Address>>,
     /// Orderer organisation, specified by its MSP folder. May be repeated.
@@ -54,10 +54,10 @@ pub(super) struct FlagArgs {
     /// Application organisation, specified by its MSP folder. May be repeated.
     #[arg(long, value_name = "MSPID=DIR")]
     org: Vec<KeyValue<String, PathBuf>>,
-    /// Address of an orderer for clients, without --crypto. May be repeated.
+    /// Orderer address for clients, when --crypto is not used. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Vec<Address>,
-    /// Raft or BFT member and its TLS certificate (PEM), without --crypto. May be repeated.
+    /// Raft or BFT member and its TLS certificate (PEM), when --crypto is not used. May be repeated.
     #[arg(long, value_name = "HOST:PORT=FILE")]
     consenter: Vec<KeyValue<Address, PathBuf>>,
     /// Organisation and enrolment certificate (PEM) of a --consenter, for BFT. May be repeated.
@@ -80,7 +80,7 @@ enum ConsensusArg {
     Solo,
     /// Raft with all nodes as members.
     Etcdraft,
-    /// Byzantine fault tolerance with all nodes as members, which need P-256 identities.
+    /// Byzantine fault tolerance with all nodes as members; requires P-256 identities.
     Bft,
 }
 
@@ -95,7 +95,7 @@ impl From<ConsensusArg> for ConsensusKind {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Blocks from flags")]
+#[command(next_help_heading = "Batch options")]
 struct BatchArgs {
     /// Maximum number of envelopes in a block.
     #[arg(long = "batch-max-count", value_name = "N", default_value_t = 500)]
@@ -106,7 +106,7 @@ struct BatchArgs {
     /// Preferred maximum size of a block in bytes.
     #[arg(long = "batch-preferred-bytes", value_name = "BYTES", default_value_t = 2 << 20)]
     preferred_bytes: u32,
-    /// How long a block's first envelope waits for others, such as 500ms or 2s. Has no effect with BFT.
+    /// Maximum time to wait for more envelopes before cutting a block, such as 500ms or 2s. Has no effect with BFT.
     #[arg(long = "batch-timeout", value_name = "TIME", default_value = "2s", value_parser = duration)]
     timeout: Duration,
 }
@@ -172,8 +172,8 @@ impl FlagArgs {
         };
         if spec.orderer_orgs.is_empty() {
             return Err(Failure::usage("a channel needs an orderer organisation").hint(
-                "pass --crypto DIR, or --orderer-org MSPID=DIR with --endpoint HOST:PORT, or --profile \
-                     NAME of a configtx.yaml",
+                "pass --crypto DIR, or --orderer-org MSPID=DIR with --endpoint HOST:PORT, or --profile NAME \
+                 to use a profile from configtx.yaml",
             ));
         }
         spec.batch = BatchSpec {
@@ -193,7 +193,7 @@ impl FlagArgs {
     ) -> Result<GenesisSpec, Failure> {
         let known = |name: &String| manifest.organisations.iter().any(|org| org.nodes.contains(name));
         if let Some(KeyValue(name, _)) = self.node.iter().find(|KeyValue(name, _)| !known(name)) {
-            return Err(Failure::usage(format!("no organisation has a node {name}"))
+            return Err(Failure::usage(format!("no organisation has a node named {name}"))
                 .hint(format!("the nodes are: {}", all_nodes(manifest).join(", "))));
         }
         let nodes = orderer_nodes(manifest);
@@ -237,7 +237,7 @@ impl FlagArgs {
             let default = default_address(name);
             if !is_given && !listed.contains(&default.as_str()) {
                 output::warn(&[format!(
-                    "{name} gets the default address {default}, but the network's nodes are at {}; pass \
+                    "using the default address {default} for {name}, but the network's nodes are at {}; pass \
                      --node {name}=HOST:PORT",
                     listed.join(", ")
                 )]);
@@ -308,9 +308,12 @@ fn default_address(node: &str) -> String {
 }
 
 fn too_many_for_solo(nodes: usize) -> Failure {
-    Failure::usage(format!("a solo channel has one node, but {nodes} are given")).hint(
-        "pass --consensus etcdraft or bft (without --crypto, also a --consenter for each node), or specify \
-         only one node",
+    Failure::usage(format!(
+        "a solo channel must have exactly one node, but {nodes} were specified"
+    ))
+    .hint(
+        "pass --consensus etcdraft or bft (without --crypto, also pass --consenter for each node), or \
+         specify only one node",
     )
 }
 

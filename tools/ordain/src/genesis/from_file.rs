@@ -10,7 +10,7 @@ use super::flags;
 use crate::{Failure, decode, files, output};
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "From configtx.yaml")]
+#[command(next_help_heading = "Options for configtx.yaml")]
 pub(super) struct FileArgs {
     /// The profile that describes the channel.
     #[arg(long, value_name = "NAME", conflicts_with_all = flags::IDS)]
@@ -18,10 +18,10 @@ pub(super) struct FileArgs {
     /// Path of configtx.yaml.
     #[arg(long, value_name = "FILE", conflicts_with = "config_path")]
     config: Option<PathBuf>,
-    /// The folder with configtx.yaml or configtx.yml; no other is searched.
+    /// Folder that contains configtx.yaml or configtx.yml; overrides the default search path.
     #[arg(long, value_name = "DIR", alias = "configPath")]
     config_path: Option<PathBuf>,
-    /// Print an organisation of the file as JSON instead.
+    /// Print an organisation from configtx.yaml as JSON instead of creating a block.
     #[arg(long, value_name = "NAME", alias = "printOrg", conflicts_with_all = ["channel", "output", "profile"], conflicts_with_all = flags::IDS)]
     pub(super) print_org: Option<String>,
 }

@@ -21,10 +21,11 @@ use from_file::FileArgs;
 /// defaults: clients of every organisation may write, a majority of the administrators can change the config, and a
 /// block needs the signature of any orderer, or of a quorum with BFT.
 ///
-/// Alternatively, use a profile of a configtx.yaml (see below).
+/// Alternatively, use a profile from configtx.yaml (see below).
 ///
-/// Warnings on standard error explain why nodes could not join with the block. Join with ordain channel join. For a new
-/// channel with the members of an existing one, ordain channel create does both steps.
+/// Problems that would prevent nodes from joining with the block are reported as warnings on standard error. To join
+/// nodes to the channel, run ordain channel join. To create and join a channel with the same members as an existing
+/// one, use ordain channel create.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "configtx.yaml:
   Without --config and --config-path the file is searched in the folder FABRIC_CFG_PATH, in the current folder, and in
@@ -55,13 +56,14 @@ Examples:
     ordain genesis --print-org Org3 --config-path config > org3.json
     ordain genesis --inspect mychannel.block")]
 pub(super) struct Args {
-    /// Name of the channel: a lower-case letter, then lower-case letters, digits, dots and dashes.
+    /// Name of the channel. Must start with a lower-case letter and contain only lower-case letters, digits, dots and
+    /// dashes.
     #[arg(long, value_name = "NAME", alias = "channelID", required_unless_present_any = ["print_org", "inspect"])]
     channel: Option<String>,
-    /// Block file [default: CHANNEL.block]. Missing folders are created, an existing file is replaced.
+    /// Output file [default: CHANNEL.block]. Missing folders are created, and an existing file is overwritten.
     #[arg(long, value_name = "FILE", alias = "outputBlock")]
     output: Option<PathBuf>,
-    /// Print a block file as JSON instead.
+    /// Print a block file as JSON instead of creating a block.
     #[arg(long, value_name = "FILE", alias = "inspectBlock", conflicts_with_all = ["channel", "output", "profile", "config", "config_path", "print_org"], conflicts_with_all = flags::IDS)]
     inspect: Option<PathBuf>,
     #[command(flatten)]

@@ -16,11 +16,11 @@ use crate::channel::wait_for_listeners;
 use crate::config::{AddOptions, NewNode, SignAs};
 use crate::{Failure, genesis, output};
 
-/// Add a node to a network: create its files, and make it a consenter of the channel.
+/// Add a node to a network: create its files and add it to the channel as a consenter.
 ///
-/// The new folder has the node's identity, a TLS certificate for its address, and its settings. Start the node there, or copy the
-/// folder to another machine. The command waits for the node, joins it to the channel, adds it to the consenters once it has caught
-/// up, and waits until it is an active member.
+/// The new folder contains the node's identity, a TLS certificate for its address, and its settings. Start the node in
+/// that folder, or copy the folder to another machine. The command waits for the node, joins it to the channel, adds it
+/// to the consenters once it has caught up, and waits until it is an active member.
 ///
 /// To resume an interrupted run, repeat the command with --address.
 #[derive(Debug, clap::Args)]
@@ -36,7 +36,7 @@ pub(super) struct Args {
     /// Folder created by ordain network init.
     #[arg(value_name = "FOLDER", default_value = ".")]
     folder: PathBuf,
-    /// Address of the node for clients and the other nodes [default: a free port of this machine].
+    /// Address of the node for clients and the other nodes [default: a free port on this machine].
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<Address>,
     /// Create the node's files and exit.
@@ -155,7 +155,7 @@ fn next_steps(folder: &Path, node: &NodeSpec, only_files: bool) -> String {
         format!("Start the node in another terminal:\n  cd {own} && orderer\n")
     } else {
         format!(
-            "Copy {own} to the machine of {}, and start the node there, in that folder, with: orderer\n",
+            "Copy {own} to the host for {}, and start the node in that folder with: orderer\n",
             node.address
         )
     };

@@ -30,8 +30,11 @@ pub(super) fn check(spec: &NetworkSpec) -> Result<(), Failure> {
         );
     }
     if !spec.nodes.iter().all(|node| is_local(&node.address)) {
-        return Err(Failure::usage("--agents is for networks on this machine")
-            .hint("on other machines each member runs its own agent; see docs/services/settings.md"));
+        return Err(
+            Failure::usage("--agents requires all nodes to run on this machine").hint(
+                "in a multi-host network, each member runs its own agent; see docs/services/settings.md",
+            ),
+        );
     }
     run(&["--version".as_ref()])
 }
@@ -62,8 +65,10 @@ pub(super) fn make(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<(), 
 fn run(arguments: &[&OsStr]) -> Result<(), Failure> {
     let output = Command::new(program::find(PROGRAM)).args(arguments).output();
     let output = output.map_err(|error| {
-        Failure::new(format!("cannot start {PROGRAM}: {error}"))
-            .hint("install it beside ordain or on the PATH; in the source: cargo build --release --bin ordain-agent")
+        Failure::new(format!("cannot start {PROGRAM}: {error}")).hint(
+            "install the binary next to ordain or on the PATH; to build it from source, run cargo build \
+                 --release --bin ordain-agent",
+        )
     })?;
     if output.status.success() {
         return Ok(());

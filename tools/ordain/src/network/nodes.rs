@@ -50,7 +50,7 @@ impl FromStr for Nodes {
             Self::At(addresses) => addresses.len(),
         };
         if !(1..=COUNT_MAX).contains(&count) {
-            return Err(format!("a network has 1 to {COUNT_MAX} nodes"));
+            return Err(format!("a network must have 1 to {COUNT_MAX} nodes"));
         }
         Ok(nodes)
     }

@@ -27,8 +27,8 @@ const DAYS_FEW: i64 = 30;
 /// printed once.
 ///
 /// LAG is the number of blocks by which the node trails another node. ACTIVE is the number of members that respond to
-/// the leader, with the quorum for BFT. VIEW is the BFT equivalent of TERM. Problems and warnings are listed below the
-/// table with the next step; ordain doctor runs more checks.
+/// the leader; for BFT, the quorum size is also shown. VIEW is the BFT equivalent of TERM. Problems and warnings are
+/// listed below the table with suggested fixes; run ordain doctor for more checks.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain status -c ordain-quickstart/connection.json

@@ -99,7 +99,7 @@ pub enum BroadcastError {
     },
     /// The connection broke. The outcome of the in-flight envelopes is unknown.
     #[error(
-        "the stream broke with {unanswered} envelopes in flight: {}",
+        "the stream failed with {unanswered} envelopes in flight: {}",
         describe(source)
     )]
     Broken {

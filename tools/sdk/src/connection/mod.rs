@@ -55,7 +55,7 @@ pub struct Address {
 
 /// The string is not a valid [`Address`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a valid address{}; it should look like orderer.example.com:7050", cause(*.character))]
+#[error("{text:?} is not a valid address{}; expected HOST:PORT, such as orderer.example.com:7050", cause(*.character))]
 pub struct AddressError {
     text: String,
     /// A character that is not allowed in host names.
@@ -152,7 +152,7 @@ pub enum ConnectError {
         source: io::Error,
     },
     /// The TLS handshake failed.
-    #[error("TLS with {address} failed: {source}")]
+    #[error("TLS handshake with {address} failed: {source}")]
     Tls {
         /// The address that was dialled.
         address: Address,
@@ -169,7 +169,7 @@ pub enum ConnectError {
         address: Address,
     },
     /// The server does not speak HTTP/2.
-    #[error("cannot establish HTTP/2 with {address}: {reason}")]
+    #[error("cannot establish an HTTP/2 connection to {address}: {reason}")]
     Http {
         /// The address that was dialled.
         address: Address,
@@ -468,7 +468,8 @@ mod tests {
         ] {
             let error = connect_to(answer).await.unwrap_err().to_string();
             assert!(
-                error.starts_with("cannot establish HTTP/2 with 127.0.0.1:") && error.ends_with(expected),
+                error.starts_with("cannot establish an HTTP/2 connection to 127.0.0.1:")
+                    && error.ends_with(expected),
                 "{error}"
             );
         }

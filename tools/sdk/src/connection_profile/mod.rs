@@ -44,7 +44,9 @@ pub enum ProfileError {
         name: String,
     },
     /// TLS is required, and there is no CA to trust.
-    #[error("its nodes use TLS but none has tlsCACerts; add them, or specify the CA file with --ca")]
+    #[error(
+        "the profile's nodes use TLS, but none has tlsCACerts; add the CA certificates, or specify the CA file with --ca"
+    )]
     NoTlsCa,
     /// There is no user with a certificate and a key.
     #[error("client.organization has no user with a certificate and a key; specify an MSP folder with --msp")]

@@ -57,7 +57,7 @@ impl PartialEq for Genesis {
 }
 
 fn too_few() -> NodeError {
-    NodeError::Temporary("too few orderers responded to trust the result".to_owned())
+    NodeError::Temporary("too few orderers responded to verify the result".to_owned())
 }
 
 impl Channel {

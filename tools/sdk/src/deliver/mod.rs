@@ -73,7 +73,7 @@ pub enum DeliverError {
         status: i32,
     },
     /// The connection broke, and resuming was disabled or failed.
-    #[error("the deliver stream broke: {}", describe(source))]
+    #[error("the deliver stream failed: {}", describe(source))]
     Broken {
         /// The last gRPC status.
         source: Box<Status>,
@@ -105,7 +105,7 @@ pub(crate) fn explanation(status: i32) -> &'static str {
             ": the identity does not satisfy the channel's readers policy, or has expired"
         }
         Ok(common::Status::NotFound) => ": the node does not serve this channel, or has no such block",
-        Ok(common::Status::ServiceUnavailable) => ": the channel currently has no working consensus",
+        Ok(common::Status::ServiceUnavailable) => ": consensus is currently unavailable on the channel",
         Ok(common::Status::InternalServerError) => {
             ": the next block is corrupt on the node's disk, and no other node has supplied it; run `ordain \
              doctor` to identify it"

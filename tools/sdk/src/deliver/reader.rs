@@ -70,7 +70,9 @@ impl DeliverStream {
     /// The next block, which must exist and arrive within `time_max`.
     pub(crate) async fn next_within(&mut self, time_max: Duration) -> Result<SealedBlock, DeliverError> {
         let late = |_| DeliverError::Broken {
-            source: Box::new(Status::deadline_exceeded(format!("no block within {time_max:?}"))),
+            source: Box::new(Status::deadline_exceeded(format!(
+                "no block received within {time_max:?}"
+            ))),
         };
         let block = timeout(time_max, self.next()).await.map_err(late)??;
         block.ok_or_else(|| DeliverError::Malformed {

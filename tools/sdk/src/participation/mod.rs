@@ -164,7 +164,7 @@ pub enum BlockChoice {
 
 /// The string is not a valid block selector.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not a block: expected newest, oldest, config or a number")]
+#[error("invalid block '{0}': expected newest, oldest, config or a number")]
 pub struct NoBlockChoice(String);
 
 impl FromStr for BlockChoice {
@@ -207,7 +207,7 @@ fn null_is_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Ve
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     /// The HTTP client cannot be created.
-    #[error("cannot set up HTTP: {reason}")]
+    #[error("cannot create the HTTP client: {reason}")]
     Setup {
         /// The reason.
         reason: String,

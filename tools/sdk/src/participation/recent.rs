@@ -25,7 +25,7 @@ pub struct TrustedBlock {
 
 /// The string is not a valid block number and hash.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected NUMBER@HASH, with the hash of the block's header in 64 hexadecimal digits")]
+#[error("expected NUMBER@HASH, where HASH is the block header hash as 64 hexadecimal digits")]
 #[non_exhaustive]
 pub struct InvalidTrustedBlock;
 

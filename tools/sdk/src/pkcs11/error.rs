@@ -12,18 +12,18 @@ use cryptoki::error::Error;
 #[allow(missing_docs, reason = "the error messages describe the fields")]
 pub enum Pkcs11Error {
     #[error(
-        "cannot load the PKCS#11 library {}: {reason}; check Library, and the library's own configuration",
+        "cannot load the PKCS#11 library {}: {reason}; check the Library setting and the library's own configuration",
         library.display()
     )]
     Library { library: PathBuf, reason: String },
     #[error(
-        "cannot load the PKCS#11 library {}: {reason}; check that the HSM is reachable, and the library's own \
-         configuration",
+        "cannot load the PKCS#11 library {}: {reason}; check that the HSM is reachable and that the library \
+         is configured correctly",
         library.display()
     )]
     Initialize { library: PathBuf, reason: String },
     #[error(
-        "the PKCS#11 library {} has no token with the label {label:?}; it has {found:?}",
+        "the PKCS#11 library {} has no token with the label {label:?}; available tokens: {found:?}",
         library.display()
     )]
     NoToken {
@@ -48,9 +48,9 @@ pub enum Pkcs11Error {
     )]
     PinRefused { label: String, reason: String },
     #[error(
-        "token {label:?} of the PKCS#11 library {} has no private key for the certificate: none with the CKA_ID \
-         {}, and no public key with its point; the library has the tokens {found:?}. If the key has another CKA_ID, \
-         set AltID to it, as text or in hexadecimal",
+        "token {label:?} of the PKCS#11 library {} has no private key for the certificate: no key has the \
+         CKA_ID {}, and no public key matches the certificate; available tokens: {found:?}. If the key has a \
+         different CKA_ID, set AltID to that value, as text or in hexadecimal",
         library.display(),
         ids.join(" or ")
     )]

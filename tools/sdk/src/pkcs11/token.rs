@@ -176,7 +176,7 @@ impl Token {
         own.ok_or_else(|| match failure {
             Some(error) => Pkcs11Error::Failed {
                 label: self.config.label.clone(),
-                reason: format!("{}; the tokens that respond are {found:?}", describe(&error)),
+                reason: format!("{}; available tokens: {found:?}", describe(&error)),
             },
             None => Pkcs11Error::NoToken {
                 library: self.config.library.clone(),
