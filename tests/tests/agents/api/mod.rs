@@ -183,7 +183,7 @@ async fn open(agent: &Agent, partner: &str, [own, theirs]: [u64; 2]) -> String {
         ..OpenPaymentChannelRequest::default()
     };
     // The partner may still be connecting, and this agent may not have read the setup.
-    let is_early = |text: &str| text.contains("is connected") || text.contains("has no asset");
+    let is_early = |text: &str| text.contains("is not connected") || text.contains("has no asset");
     let opened = async {
         loop {
             match api.open_payment_channel(request.clone()).await {

@@ -131,7 +131,7 @@ impl Market {
             let output = north.run(&words(OPEN));
             let error = String::from_utf8_lossy(&output.stderr);
             assert!(
-                output.status.success() || error.contains("is connected"),
+                output.status.success() || error.contains("is not connected"),
                 "{error}"
             );
             output.status.success()
