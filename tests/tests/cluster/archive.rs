@@ -94,7 +94,7 @@ pub(crate) async fn gap_stops_only_pruning_until_it_is_accepted() {
     let accept = ["channel", "accept-archive", "fixture", "--dry-run"];
     assert_has(
         &ended_with(0, &cluster.ordain_at(0, &accept)),
-        "lacks blocks 5 to 5",
+        "is missing blocks 5 to 5",
     );
     ended_with(1, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
     ended_with(0, &cluster.ordain_at(0, &accept[..3]));

@@ -368,13 +368,16 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
     for part in [
         "blocks 0 to 7 would be pruned",
         "cut-off: blocks written before 2",
-        "needs --last-copy",
+        "requires --last-copy",
         "new peers",
     ] {
         assert_has(&told, part);
     }
     prune(0, &["--older-than", "0s", "--dry-run", "--last-copy"]);
-    assert_has(&prune(1, &["--older-than", "0s"]), "no other orderer serves them");
+    assert_has(
+        &prune(1, &["--older-than", "0s"]),
+        "no other orderer serves these blocks",
+    );
     assert_has(
         &prune(2, &["--older-than", "6m", "--last-copy"]),
         "minutes or months",

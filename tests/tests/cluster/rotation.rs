@@ -122,11 +122,11 @@ pub(crate) async fn one_command_rotates_all_keys_under_load() {
     let steps = [
         "channel fixture: new keys of",
         "channel alone",
-        "the channel stalls until",
+        "will stall until",
     ];
     assert_says(signed(&cluster, &["config", "rotate", "--dry-run"]), 0, &steps);
     let unsigned = [
-        "lacks signatures of OrdererMSP",
+        "missing signatures from OrdererMSP",
         "nothing was submitted",
         "--output",
     ];
@@ -270,7 +270,7 @@ pub(crate) async fn bft_rotation_restarts_only_for_enrolment_keys() {
         .expect("the process should run");
     let mut restarts = 0;
     for line in BufReader::new(rotate.stdout.take().expect("a pipe")).lines() {
-        if line.expect("a line") == format!("{}: restart it now", address(&cluster, 3)) {
+        if line.expect("a line") == format!("{}: restart the node now", address(&cluster, 3)) {
             cluster.stop(&[3]);
             cluster.members[3].node.start();
             restarts += 1;

@@ -182,7 +182,7 @@ fn second_run_continues_the_first_chain() {
     };
     let (first, second) = (run(), run());
     assert!(
-        first.contains("created: identities") && second.contains("found, and resumed"),
+        first.contains("created: identities") && second.contains("resuming the existing network"),
         "{second}"
     );
     assert!(
@@ -224,7 +224,7 @@ fn three_nodes_agree_without_duplicates_and_resume() {
         text
     };
     let (first, second) = (run(), run());
-    assert!(second.contains("found, and resumed"), "{second}");
+    assert!(second.contains("resuming the existing network"), "{second}");
     assert!(height(&second) > height(&first), "{first}{second}");
 }
 
@@ -237,7 +237,7 @@ fn killed_leader_loses_no_envelope() {
     let successor = between(&text, "leader    ", " leads in term");
     assert_ne!(killed, successor, "{text}");
     assert!(
-        text.contains(&format!("back      {killed} serves again")),
+        text.contains(&format!("restarted {killed} is serving again")),
         "{text}"
     );
     assert!(
@@ -302,7 +302,7 @@ fn node_crash_under_load_gives_clear_error() {
     let text = run.stderr();
     for part in [
         "orderer1 died: killed",
-        "The end of ordain-quickstart/orderer.log",
+        "Last lines of ordain-quickstart/orderer.log",
         "What next: ",
     ] {
         assert!(text.contains(part), "no {part:?} in:\n{text}");
@@ -317,7 +317,7 @@ fn killed_node_restarts_while_others_continue() {
     run.wait_for("Serving until Ctrl-C");
     kill_process(node, Signal::KILL).expect("the node should be running");
     run.wait_for("orderer1 exited (killed); the other nodes continue; restarting it in 3 s");
-    run.wait_for("orderer1 serves again");
+    run.wait_for("orderer1 is serving again");
     TcpStream::connect(address).expect("the node should be serving again");
     run.signal(Signal::INT);
     assert_eq!(run.wait_for_end().code(), Some(0));
@@ -333,7 +333,7 @@ fn unstartable_node_stays_down_with_reason() {
     std::fs::write(settings, "General: {ListenPort: none}\n").expect("the file should be writable");
     kill_process(node, Signal::KILL).expect("the node should be running");
     run.wait_for("orderer1 will not be restarted");
-    run.wait_for("The end of ordain-quickstart-3/orderer1/orderer.log");
+    run.wait_for("Last lines of ordain-quickstart-3/orderer1/orderer.log");
     run.wait_for("General.ListenPort");
     run.signal(Signal::INT);
     assert_eq!(run.wait_for_end().code(), Some(0));

@@ -34,7 +34,7 @@ pub enum NodeError {
     },
     #[error(transparent)]
     Exited(#[from] UnexpectedExit),
-    #[error("{name} is not ready after {} s", START_TIMEOUT.as_secs())]
+    #[error("{name} did not become ready within {} s", START_TIMEOUT.as_secs())]
     NotReady { name: String, log: LogTail },
     #[error("{name} did not shut down cleanly: {status}")]
     Stop {
@@ -157,7 +157,7 @@ impl Node {
                 Err(_) => {
                     // This call fails only if the process has just exited.
                     let _ = self.process.kill();
-                    format!("it was killed after {} s", STOP_TIMEOUT.as_secs())
+                    format!("the process was killed after {} s", STOP_TIMEOUT.as_secs())
                 }
             },
         };

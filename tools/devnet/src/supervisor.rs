@@ -266,7 +266,7 @@ impl SupervisedNode {
             observer(Event::GivenUp {
                 name: &exit.name,
                 reason: format!(
-                    "it exited {FAILED_STARTS_MAX} times right after starting, most recently with {status}"
+                    "the node exited {FAILED_STARTS_MAX} times right after starting, most recently with {status}"
                 ),
                 log: Some(&exit.log),
             });

@@ -13,7 +13,7 @@ use super::{Failure, decode};
 /// The node may have to read the block from its archive.
 const FETCH_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Show a block as JSON: a block file, or a block of the channel by its number.
+/// Show a block as JSON, reading it from a file or fetching it from the channel by number.
 ///
 /// Equivalent to ordain decode common.Block: decodes envelopes, headers, transactions and configs. Block files are
 /// written by ordain genesis, ordain channel fetch, ordain deliver --save and peer channel fetch. The block is not
@@ -25,7 +25,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_mins(1);
   ordain block config.block | jq .data.data[0].payload.data.config > config.json
   ordain block 7.block --lenient | jq .data.data[].payload.header.channel_header.tx_id")]
 pub(super) struct Args {
-    /// The block file, or the number of a block if no file has that name.
+    /// Block file, or a block number if no file with that name exists.
     #[arg(value_name = "FILE|NUMBER")]
     file: PathBuf,
     /// Show undecodable content as base64 instead of failing.
@@ -61,10 +61,10 @@ async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failu
     let reader = BlockReader::new(reached.connection, signer, DeliverService::Orderer);
     match reader.one(seek, FETCH_TIMEOUT).await {
         Err(DeliverError::Refused { status: 404 }) => Err(Failure::new(format!(
-            "{} has no block {number} of channel {}",
+            "{} does not have block {number} of channel {}",
             reached.address, file.channel
         ))
-        .hint("ordain channel info shows the channel's height and the pruned blocks")),
+        .hint("run ordain channel info to see the channel's height and which blocks have been pruned")),
         block => Ok(block?.bytes().to_vec()),
     }
 }

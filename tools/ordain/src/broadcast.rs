@@ -26,11 +26,12 @@ use super::output;
 
 /// Submit data to a channel.
 ///
-/// Each line of standard input becomes one signed envelope, or each file if files are given. The transaction id of each
-/// acknowledged envelope is printed on a line of its own. The command stops at the first refusal and prints the reason.
-/// It never sends an envelope twice to a node.
+/// Each line of standard input, or each file if files are specified, is sent as one signed envelope. The transaction id
+/// of each acknowledged envelope is printed on a separate line. The command stops at the first rejected envelope and
+/// prints the reason. It never sends an envelope to the same node twice.
 ///
-/// On a BFT channel each envelope goes to all nodes of the connection file, and is acknowledged once a quorum has accepted it.
+/// On a BFT channel, each envelope is sent to all nodes in the connection file, and is acknowledged once a quorum has
+/// accepted it.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   echo hello | ordain broadcast -c ordain-quickstart/connection.json
@@ -149,7 +150,7 @@ async fn open(
     let client = lenient_client(file)?;
     let opening = client.bft_broadcast(options);
     let kind = match Wait::default()
-        .until("the type of the channel", opening)
+        .until("the channel's consensus type", opening)
         .await??
     {
         Some(stream) if targets.len() > 1 || options.acknowledge == Some(Acknowledge::Committed) => {

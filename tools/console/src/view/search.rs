@@ -74,7 +74,7 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         let error = format!("the range from block {} to block {to} is empty", query.from);
         return Err(Refusal::invalid(
             error,
-            format!("choose blocks between 0 and {newest}, the lower number first"),
+            format!("specify blocks between 0 and {newest}, with the lower number first"),
         ));
     }
     let mut page = SearchPage {
@@ -133,7 +133,7 @@ struct Needle {
 impl Needle {
     fn new(text: &str) -> Result<Self, Refusal> {
         if !(1..=TEXT_BYTES_MAX).contains(&text.len()) {
-            let error = format!("the search text has {} bytes", text.len());
+            let error = format!("the search text is {} bytes long", text.len());
             return Err(Refusal::invalid(
                 error,
                 format!("enter between 1 and {TEXT_BYTES_MAX} bytes"),

@@ -88,7 +88,7 @@ pub struct NodeSpec {
 pub enum NetworkError {
     #[error("{} already exists and is not replaced", path.display())]
     Exists { path: PathBuf },
-    #[error("cannot create the network: its first organisation has no user")]
+    #[error("cannot create the network: its first organisation has no users")]
     NoUser,
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },

@@ -42,11 +42,11 @@ pub(super) enum QuickstartError {
     Verify(#[from] VerifyError),
     #[error(transparent)]
     Load(#[from] LoadError),
-    #[error("the load crashed: {0}")]
+    #[error("the load generator crashed: {0}")]
     Crashed(tokio::task::JoinError),
     #[error("{}", broken(.0))]
     Broken(Box<LoadReport>),
-    #[error("the channel has no leader after {} s", .0.as_secs())]
+    #[error("the channel did not elect a leader within {} s", .0.as_secs())]
     NoLeader(Duration),
     #[error("the nodes did not reach the same height within {} s: {now}", time_max.as_secs())]
     Apart { time_max: Duration, now: String },
@@ -122,11 +122,12 @@ fn layout_advice(error: &LayoutError) -> Option<&'static str> {
             Some("omit --consensus to resume this network, or choose another folder with --dir")
         }
         LayoutError::PortTaken { .. } => {
-            Some("stop the other program, or start a new chain with --dir ANOTHER-FOLDER")
+            Some("stop the program that is using the port, or start a new chain with --dir ANOTHER-FOLDER")
         }
         LayoutError::Foreign { .. } => Some("choose another folder with --dir, or remove this one"),
         LayoutError::Settings(SettingsError::Ports { .. }) => Some(
-            "stop the other program, or change the port manually; the connection file is updated automatically",
+            "stop the program that is using the port, or change the port manually; the connection file is \
+             updated automatically",
         ),
         LayoutError::Settings(_) | LayoutError::Connection(_) | LayoutError::Genesis { .. } => {
             Some("fix the file, or start a new chain with --dir ANOTHER-FOLDER")

@@ -19,9 +19,9 @@ const ELECTION_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FailoverError {
-    #[error("the load finished before the leader could be killed")]
+    #[error("the load test finished before the leader could be killed")]
     TooShort,
-    #[error("the channel has no leader during the load")]
+    #[error("the channel had no leader during the load test")]
     NoLeader,
     #[error("no new leader was elected within {} s after {name} was killed", ELECTION_TIMEOUT.as_secs())]
     NoSuccessor { name: String },

@@ -14,7 +14,7 @@ use protos::{BlockNumber, SealedBlock};
 pub(super) enum LedgersError {
     #[error("{name}: {source}")]
     Connect { name: String, source: ConnectError },
-    #[error("cannot fetch blocks of {name}: {source}")]
+    #[error("cannot fetch blocks from {name}: {source}")]
     Deliver { name: String, source: DeliverError },
     #[error("the ledger of {name} ends before block {number}")]
     Short { name: String, number: BlockNumber },
@@ -31,7 +31,7 @@ pub(super) enum LedgersError {
         first: String,
     },
     #[error(
-        "the ledger of {name} lacks {} acknowledged envelopes and has {} more than once",
+        "the ledger of {name} is missing {} acknowledged envelopes and contains {} duplicated envelopes",
         counted.missing,
         counted.repeated
     )]

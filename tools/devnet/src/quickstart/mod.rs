@@ -58,8 +58,7 @@ const NODES: usize = 1;
 const NODES_WITH_FAILOVER: usize = 3;
 /// Default with BFT: the smallest cluster that tolerates a Byzantine node.
 const NODES_WITH_BFT: usize = 4;
-const NO_OTHER_NODE: &str =
-    "--kill-leader needs a network of 3 nodes or more, so that another node can take over";
+const NO_OTHER_NODE: &str = "--kill-leader requires at least 3 nodes, so that another node can take over";
 
 /// Default folder. The number of nodes is appended for clusters.
 const FOLDER: &str = "ordain-quickstart";
@@ -69,25 +68,25 @@ The quickstart creates identities, a genesis block and settings in a folder, sta
 processes, and joins them to the channel `quickstart`. It then orders signed envelopes, verifies every block,
 reports the throughput, and keeps serving until Ctrl-C. Run the same command again to resume the chain.
 
-A single node orders on its own. Several nodes use Raft, and stay available while a majority is running. With
+A single node runs without replication. Several nodes use Raft, and stay available while a majority is running. With
 --consensus bft, four nodes tolerate one crashed or Byzantine node. A table shows the leader, the term (BFT: view),
 and the height of each node. A killed node is restarted after a few seconds.
 
 Examples:
-  orderer quickstart                       try it
+  orderer quickstart                       start a single node
   orderer quickstart --nodes 3             three nodes with Raft
   orderer quickstart --console             watch the blocks in the browser
-  orderer quickstart --kill-leader --exit  three nodes; the leader is killed in the middle of the load
+  orderer quickstart --kill-leader --exit  three nodes; the leader is killed during the load test
   orderer quickstart --consensus bft --kill-leader --exit    the same with BFT and four nodes
   orderer quickstart --exit                check that everything works, then stop: exit status 0 or 1
-  orderer quickstart --count 100000        a longer load
-  orderer quickstart --count 0             no load, just the nodes
-  orderer quickstart --dir my-network      keep everything somewhere else
+  orderer quickstart --count 100000        run a longer load test
+  orderer quickstart --count 0             start the nodes without a load test
+  orderer quickstart --dir my-network      store all files in another folder
 
 Exit status: 0 after Ctrl-C while serving, or with --exit if every acknowledged envelope was delivered exactly
 once in a verified block. With several nodes, each ledger must also contain each envelope exactly once, and all
 blocks must have identical headers and data. With --kill-leader, another node must have taken over, and the
-killed node must have caught up. 1 on any failure; 130 if interrupted before the load finished.
+killed node must have caught up. 1 on any failure; 130 if interrupted before the load test finished.
 
 To start over, remove the folder. Its keys are for testing only.";
 
@@ -106,17 +105,18 @@ pub struct Arguments {
     /// bft]. BFT orderers always use P-256 keys
     #[arg(long, value_enum, value_name = "TYPE")]
     key: Option<KeyArg>,
-    /// Kill the leader during the load, then restart it
+    /// Kill the leader during the load test, then restart it
     #[arg(long)]
     kill_leader: bool,
-    /// Store all files in this folder, which is created on the first run and resumed later [default: ordain-quickstart;
-    /// ordain-quickstart-3 with --nodes 3, ordain-quickstart-bft-4 with --consensus bft]
+    /// Store all files in this folder, which is created on the first run and reused afterwards [default:
+    /// ordain-quickstart; ordain-quickstart-3 with --nodes 3, ordain-quickstart-bft-4 with --consensus bft]
     #[arg(long, value_name = "FOLDER")]
     dir: Option<PathBuf>,
-    /// Order this many 1 KiB envelopes; 0 for none [default: 5000, or 20000 with --kill-leader]
+    /// Set the number of 1 KiB envelopes to order, or 0 to skip the load test [default: 5000, or 20000 with
+    /// --kill-leader]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(0..=COUNT_MAX))]
     count: Option<u32>,
-    /// Exit after the load instead of continuing to serve
+    /// Exit after the load test instead of continuing to serve
     #[arg(long)]
     exit: bool,
     /// Show the channel in the browser, like `ordain console`
@@ -130,7 +130,7 @@ impl Arguments {
         match (self.kill_leader, self.node_count(), self.count()) {
             (true, NodeCount::Exactly(1), _) => Err(QuickstartError::Usage(NO_OTHER_NODE)),
             (true, _, 0) => Err(QuickstartError::Usage(
-                "--kill-leader needs a load: omit --count 0",
+                "--kill-leader cannot be used with --count 0",
             )),
             _ => Ok(()),
         }

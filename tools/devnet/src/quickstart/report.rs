@@ -20,7 +20,7 @@ pub(super) fn folder(layout: &Layout) -> String {
     let what = if layout.is_new() {
         "created: identities, genesis block, settings"
     } else {
-        "found, and resumed"
+        "resuming the existing network"
     };
     format!("folder    {} ({what})", layout.folder().display())
 }
@@ -77,7 +77,7 @@ pub(super) fn elected(name: &str, term: Term, after: Duration) -> String {
 }
 
 pub(super) fn recovered(name: &str, process_id: Option<u32>) -> String {
-    format!("back      {name} serves again{}", process(process_id))
+    format!("restarted {name} is serving again{}", process(process_id))
 }
 
 fn process(id: Option<u32>) -> String {
@@ -87,7 +87,7 @@ fn process(id: Option<u32>) -> String {
 pub(super) fn node_event(event: &Event<'_>) -> String {
     match event {
         Event::Exited(UnexpectedExit { name, status, .. }) => format!(
-            "gone      {name} exited ({status}); the other nodes continue; restarting it in {} s",
+            "stopped   {name} exited ({status}); the other nodes continue; restarting it in {} s",
             RESTART_DELAY.as_secs()
         ),
         Event::Recovered { name, process_id } => recovered(name, *process_id),
@@ -100,7 +100,7 @@ pub(super) fn node_event(event: &Event<'_>) -> String {
 
 fn log_tail(log: &LogTail) -> String {
     let lines: String = log.lines.iter().flat_map(|line| ["  ", line, "\n"]).collect();
-    format!("The end of {}:\n{lines}", log.file.display())
+    format!("Last lines of {}:\n{lines}", log.file.display())
 }
 
 pub(super) fn seconds(time: Duration) -> String {
@@ -136,7 +136,7 @@ mod tests {
             reason: "it ended".into(),
             log: Some(&log()),
         });
-        let told = "down      orderer1 will not be restarted: it ended. The other nodes continue.\nThe end of d/orderer.log:\n  \
+        let told = "down      orderer1 will not be restarted: it ended. The other nodes continue.\nLast lines of d/orderer.log:\n  \
                     one\n  two\n";
         assert_eq!(text, told);
     }
@@ -149,7 +149,7 @@ mod tests {
             log: log(),
         });
         let text = failure(&error.into());
-        let begin = "\norderer quickstart: orderer1 died: exit status: 2\n\nThe end of d/orderer.log:\n  one\n  two\n\nWhat next: ";
+        let begin = "\norderer quickstart: orderer1 died: exit status: 2\n\nLast lines of d/orderer.log:\n  one\n  two\n\nWhat next: ";
         assert!(text.starts_with(begin), "{text}");
     }
 }

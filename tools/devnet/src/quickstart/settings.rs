@@ -24,7 +24,7 @@ pub type ReadPorts = fn(file: &Path, text: Option<&str>) -> Result<Ports, Box<dy
 pub enum SettingsError {
     #[error(transparent)]
     Invalid(Box<dyn Error + Send + Sync>),
-    #[error("a port in {} is in use by another program, and is written in a form that cannot be changed automatically", file.display())]
+    #[error("a port in {} is in use by another program, and the setting's format prevents changing it automatically", file.display())]
     Ports { file: PathBuf },
     #[error("cannot change {}: {source}", file.display())]
     Io { file: PathBuf, source: std::io::Error },

@@ -87,7 +87,7 @@ impl Summary {
 
     fn result(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.load {
-            None => writeln!(f, "\nNo load was requested.\n")?,
+            None => writeln!(f, "\nNo load test was requested.\n")?,
             Some(load) => {
                 verified(&load.report, f)?;
                 if let Some(counted) = load.ledgers {
@@ -118,9 +118,9 @@ impl Summary {
             let (once, none) = (HumanCount(counted.once), HumanCount(load.sent - counted.once));
             writeln!(
                 f,
-                "The ledger of each of the {nodes} nodes holds {once} envelopes, each exactly once; {none} \
-                 that were never\nacknowledged are in no ledger. The headers and data of all {all} are \
-                 identical.\n"
+                "The ledger of each of the {nodes} nodes contains {once} envelopes, each exactly once; \
+                 {none} unacknowledged\nenvelopes are not in any ledger. The headers and data of all {all} \
+                 are identical.\n"
             )
         }
     }
@@ -155,7 +155,7 @@ impl Summary {
         )?;
         writeln!(
             f,
-            "  everything    {} (settings, identities, blocks; remove it to start over)",
+            "  folder        {} (settings, identities, blocks; remove it to start over)",
             self.folder.display()
         )
     }
@@ -173,17 +173,17 @@ impl Summary {
         write!(
             f,
             "
-  # order something of your own, and read it back
+  # submit your own data and read it back
   echo hello | {ordain} broadcast -c {file} --acknowledge committed
   {ordain} deliver -c {file} --from newest
 
-  # ask the node about the channel
+  # show channel information
   {ordain} channel info {CHANNEL} -c {file}
 
-  # see how everything stands
+  # show the status of the network
   {ordain} status -c {file}
 
-  # measure
+  # run a benchmark
   {ordain} bench -c {file} -n 20000"
         )
     }
@@ -194,7 +194,7 @@ fn verified(load: &LoadReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     writeln!(
         f,
         "\nAll {envelopes} acknowledged envelopes came back exactly once, in {blocks}. Each block's hashes, its\nlink \
-         to the one before, and its signature were verified.\n"
+         to the previous block, and its signature were verified.\n"
     )
 }
 
@@ -222,7 +222,7 @@ fn describe_failover(
     let (resent, open) = (HumanCount(load.report.resent), HumanCount(load.report.unanswered));
     writeln!(
         f,
-        "{name} was ready again after {back}, and had caught up when the load finished ({healed}). Of the \
+        "{name} was ready again after {back}, and had caught up when the load test finished ({healed}). Of the \
          envelopes\nin flight when it died, {open} were in blocks, and {resent} were lost and sent again.\n"
     )
 }
@@ -234,8 +234,8 @@ fn measured(load: &LoadReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let Latency { p50_ms, p99_ms, .. } = load.delivery;
     writeln!(
         f,
-        "  latency       p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, from sending an envelope to having its block, at \
-         full load"
+        "  latency       p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, from sending an envelope to receiving its \
+         block, at full load"
     )
 }
 
@@ -373,7 +373,7 @@ mod tests {
     #[test]
     fn summary_without_load_has_no_measurements() {
         let text = summary(None);
-        assert!(text.contains("No load was requested"), "{text}");
+        assert!(text.contains("No load test was requested"), "{text}");
         assert!(!text.contains("throughput"), "{text}");
     }
 }

@@ -41,7 +41,7 @@ impl ProvenBlocks {
             return Ok(());
         }
         Err(Failure::new(format!(
-            "block {number} of this node is not part of the chain that a quorum has signed"
+            "block {number} from this node is not part of the chain signed by a quorum"
         ))
         .hint("the node is faulty; select another one with --orderer"))
     }

@@ -26,17 +26,17 @@ const BLOCK_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
-/// Copy a channel's blocks into a file, or update such a copy, while the nodes run.
+/// Back up a channel's blocks to a file, or update an existing backup, while the nodes are running.
 ///
 /// Verifies each block's link, data hash and signatures against the channel's configs before writing it. Resumes an
-/// existing copy after its newest block, and removes an incomplete block left by an interrupted run. Each run may use a
-/// different node; a node whose newest common block differs is rejected. Any identity that may read the channel can
-/// copy it. If no node is ordering the channel, the existing blocks are copied. `orderer ledger import` loads the copy
-/// into a node's data folder. The file uses Fabric's block file format.
+/// existing backup after its newest block, and removes any incomplete block left by an interrupted run. Each run may
+/// use a different node; a node is rejected if the newest block that it shares with the backup differs. Any identity
+/// with read access to the channel can back it up. If no node is ordering the channel, the existing blocks are copied.
+/// `orderer ledger import` loads the backup into a node's data folder. The file uses Fabric's block file format.
 ///
-/// If a node fails or lacks a block, the command continues with the next node of the connection file. A node serves
-/// pruned blocks from its archive. If no node can serve the block, the command fails and names the first available
-/// block, for --from.
+/// If a node fails or is missing a block, the command continues with the next node in the connection file. Nodes serve
+/// pruned blocks from their archives. If no node can serve the block, the command fails and reports the first available
+/// block, which you can pass to --from.
 #[derive(Debug, clap::Args)]
 // Other commands use -o for the orderer; here it is the output file.
 #[command(mut_arg("orderer", |orderer| orderer.short(None)))]
@@ -45,16 +45,16 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
   ordain backup -c connection.json -o mychannel.blocks --to 999
   ordain backup -c connection.json --channel other --orderer localhost:7060 -o other.blocks --json
 
-Exit status: 0 the copy has all blocks that the node had; 1 the node refuses, a block does not verify, or the copy
-cannot be written; the existing copy remains valid.")]
+Exit status: 0 if the backup contains all blocks that the node had; 1 if the node rejects the request, a block fails
+verification, or the file cannot be written. In that case, the existing backup remains valid.")]
 pub(super) struct Args {
-    /// The copy; created if it does not exist.
+    /// Backup file; created if it does not exist.
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// First block of the copy; repeat this flag when resuming. A partial copy cannot be imported on its own.
+    /// First block to back up; pass the same value when resuming. A partial backup cannot be imported on its own.
     #[arg(long, value_name = "BLOCK", default_value_t = 0)]
     from: u64,
-    /// Last block [default: the newest, as of now].
+    /// Last block to back up [default: the newest block when the command starts].
     #[arg(long, value_name = "BLOCK")]
     to: Option<u64>,
     /// Print the result as one JSON object.
@@ -105,7 +105,7 @@ impl Args {
         let added = nodes.copy(&mut copy, last, genesis.as_ref()).await?;
         let Some(newest) = copy.newest() else {
             return Err(Failure::new(format!(
-                "there is no block from {} to {last}",
+                "there are no blocks in the range {} to {last}",
                 self.from
             )));
         };
@@ -210,11 +210,11 @@ impl Nodes {
             return Ok(());
         }
         Err(Failure::new(format!(
-            "block {common} on this node differs from the block in the copy"
+            "block {common} on this node differs from the block in the backup file"
         ))
         .hint(
-            "the copy belongs to another channel, or one of the blocks is forged: compare with another \
-                 node, and start a new copy under a different name",
+            "the backup belongs to another channel, or one of the blocks is forged; compare with another \
+             node, and start a new backup in a different file",
         ))
     }
 
@@ -264,5 +264,5 @@ fn check_genesis(genesis: Option<&SealedBlock>, block: &SealedBlock) -> Result<(
 
 fn sync(copy: &BlockCopy) -> Result<(), Failure> {
     copy.sync()
-        .map_err(|error| Failure::new(format!("cannot write the copy: {error}")))
+        .map_err(|error| Failure::new(format!("cannot write the backup file: {error}")))
 }

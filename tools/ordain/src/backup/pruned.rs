@@ -50,12 +50,12 @@ impl Nodes {
             Err(error) => return error.into(),
         };
         let what = format!(
-            "{} has pruned block {wanted} and cannot read it from an archive; it serves the blocks from {first} on",
+            "{} has pruned block {wanted} and cannot read it from an archive; its first available block is {first}",
             self.source.address(*node)
         );
         Failure::new(what).hint(format!(
-            "select a node that has the blocks with -c and --orderer, or start a copy under a different name \
-             with --from {first}"
+            "select a node that has the blocks with -c and --orderer, or start a new backup in a different \
+             file with --from {first}"
         ))
     }
 

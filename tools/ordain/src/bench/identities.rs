@@ -85,11 +85,11 @@ fn no_such_key(key: KeyArg, listed: &[ListedIdentity<'_>]) -> Failure {
     });
     let at_hand = at_hand.collect::<Vec<_>>().join(", ");
     Failure::usage(format!(
-        "there is no identity with a key of type {:?}, only {at_hand}",
+        "no identity has a key of type {:?}; available: {at_hand}",
         key.algorithm()
     ))
     .hint(
-        "specify such an identity with --msp and --msp-id, or list it under \"identities\" in the connection \
-         file (orderer quickstart creates both types in a new folder)",
+        "specify an identity of that type with --msp and --msp-id, or list it under \"identities\" in the \
+         connection file (orderer quickstart creates both types in a new folder)",
     )
 }

@@ -49,9 +49,9 @@ const PAYLOAD_BYTES_MAX: u64 = 100 << 20;
 /// On BFT channels each envelope goes to all orderers, and is acknowledged once a quorum has accepted it.
 ///
 /// With --one-by-one, each envelope uses its own stream, as with Fabric's gateway, and the streams share a few
-/// connections. This costs a node several times as much as persistent streams.
+/// connections. This is several times more expensive for a node than persistent streams.
 ///
-/// With --read, nothing is sent: the command measures reading existing chains from block 0.
+/// With --read, nothing is sent: the command measures how fast existing chains can be read, starting at block 0.
 ///
 /// Ctrl-C stops sending, waits for the envelopes in flight, and reports on them.
 #[derive(Debug, clap::Args)]
@@ -62,27 +62,28 @@ const PAYLOAD_BYTES_MAX: u64 = 100 << 20;
   ordain bench -c connection.json --key p256 --channel one --channel two
   ordain bench -c connection.json --payload 16384 -n 20000             large envelopes
   ordain bench -c connection.json --one-by-one --connections 4 --in-flight 32 --pid \"$(pgrep -xo orderer)\"
-  ordain bench -c connection.json --read --no-verify                   how fast blocks are delivered
+  ordain bench -c connection.json --read --no-verify                   block delivery speed
 
-Exit status: 0 every acknowledged envelope was delivered exactly once; 1 an envelope is missing or duplicated, was refused,
-or something else failed; 2 invalid command line; 130 after Ctrl-C.")]
+Exit status: 0 if every acknowledged envelope was delivered exactly once; 1 if an envelope was lost, duplicated or
+rejected, or another error occurred; 2 if the command line is invalid; 130 after Ctrl-C.")]
 pub(super) struct Args {
-    /// Number of envelopes to send, over all streams and channels.
+    /// Total number of envelopes to send across all streams and channels.
     #[arg(short = 'n', long, value_name = "N", default_value_t = 50_000, value_parser = between::<usize>(1, u64::from(u32::MAX)))]
     envelopes: usize,
     /// Bytes of random data per envelope.
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = between::<usize>(0, PAYLOAD_BYTES_MAX))]
     payload: usize,
-    /// Broadcast streams, each on its own connection, spread over all orderers.
+    /// Number of broadcast streams, each on its own connection, distributed across all orderers.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = between::<usize>(1, STREAMS_MAX))]
     streams: usize,
     /// Open a stream for each envelope, as Fabric's gateway does.
     #[arg(long, conflicts_with = "streams")]
     one_by_one: bool,
-    /// With --one-by-one: connections that the streams share, spread over all orderers [default: 4].
+    /// Number of connections shared by the streams with --one-by-one, distributed across all orderers [default: 4].
     #[arg(long, value_name = "N", requires = "one_by_one", value_parser = between::<usize>(1, STREAMS_MAX))]
     connections: Option<usize>,
-    /// Maximum number of in-flight envelopes per stream, or per connection with --one-by-one [default: 1000, or 32].
+    /// Maximum number of in-flight envelopes per stream, or per connection with --one-by-one [default: 1000, or 32 with
+    /// --one-by-one].
     #[arg(long, value_name = "N", value_parser = between::<usize>(1, IN_FLIGHT_MAX))]
     in_flight: Option<usize>,
     /// Process id of the node, if it runs on this machine; adds its CPU time to the report.
@@ -91,20 +92,21 @@ pub(super) struct Args {
     /// When to acknowledge an envelope [default: the node's setting].
     #[arg(long, value_enum)]
     acknowledge: Option<AcknowledgeArg>,
-    /// Envelopes per second over all streams; unlimited if not given.
+    /// Total envelopes per second across all streams; unlimited by default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Type of the signing key; the connection file must list an identity with this key type. If several types are
     /// specified, they are used in turn.
     #[arg(long, value_enum, value_delimiter = ',')]
     key: Vec<KeyArg>,
-    /// Channel [default: the connection file's channel]. May be repeated: envelopes are spread over all.
+    /// Channel to benchmark [default: the connection file's channel]. May be repeated to distribute envelopes across
+    /// several channels.
     #[arg(long, value_name = "NAME")]
     channel: Vec<String>,
     /// How long to wait for the next outstanding response or block.
     #[arg(long, value_name = "TIME", default_value = "30s", visible_alias = "timeout", value_parser = duration)]
     patience: Duration,
-    /// Memory for signed envelopes, in MiB.
+    /// Memory limit for signed envelopes, in MiB.
     #[arg(long, value_name = "MIB", default_value_t = load::MEMORY_BYTES_MAX >> 20, value_parser = between::<u64>(1, 1 << 30))]
     memory: u64,
     /// Read the channels instead of writing to them.
@@ -166,7 +168,7 @@ impl Args {
             Some(pid) if load::cpu_time(pid).is_none() => {
                 let failure = Failure::usage(format!("--pid: there is no process {pid} on this machine"));
                 Err(failure.hint(
-                    "pgrep orderer shows the node's process id; leave --pid out if the node runs elsewhere",
+                    "run pgrep orderer to find the node's process id; omit --pid if the node runs on another machine",
                 ))
             }
             _ => Ok(()),
@@ -281,7 +283,7 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
             report.failures.join("; ")
         ))
         .hint(
-            "the envelopes may or may not be lost; when the node is back, ordain deliver shows its blocks",
+            "the envelopes may have been lost; once the node is available again, check its blocks with ordain deliver",
         ));
     }
     let failure = Failure::new(format!(
@@ -289,10 +291,12 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
         report.missing, report.duplicated
     ));
     if report.acknowledge == Acknowledge::Committed.as_str() {
-        return Err(failure.hint("keep the node's data folder and log: this must never happen"));
+        return Err(
+            failure.hint("this should never happen; keep the node's data folder and log for investigation")
+        );
     }
     Err(failure.hint(
-        "if the node was killed: only --acknowledge committed guarantees that an envelope survives a crash",
+        "the node may have been killed; only --acknowledge committed guarantees that an envelope survives a crash",
     ))
 }
 

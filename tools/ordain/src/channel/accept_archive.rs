@@ -6,21 +6,22 @@ use super::arguments::{AdminArgs, ChannelArgs};
 use crate::connect::Wait;
 use crate::{Failure, output, prompt};
 
-/// Accept a node's archive as it is now, so that pruning resumes.
+/// Accept the current state of a node's archive so that pruning can resume.
 ///
-/// A node stops pruning when its archive (FileLedger.Archive) is not the one that it pruned into, or lacks pruned blocks. Use this
-/// command if you replaced or removed the archive on purpose, or if the blocks cannot be restored. The node then no longer reports
-/// or restores the blocks that are missing now. Do not use it while the archive's disk is not mounted.
+/// A node stops pruning when its archive (FileLedger.Archive) has been replaced or is missing pruned blocks. Use this
+/// command if you intentionally replaced or removed the archive, or if the blocks cannot be restored. The node then no
+/// longer reports or restores the blocks that are currently missing. Do not use this command while the archive's disk
+/// is unmounted.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel accept-archive mychannel --admin localhost:7053 --dry-run
   ordain channel accept-archive mychannel --admin localhost:7053
 
-Exit status: 0 the archive is accepted; 1 the node cannot list or write it, or does not respond.")]
+Exit status: 0 if the archive was accepted; 1 if the node cannot list or write to the archive, or does not respond.")]
 pub(super) struct Args {
     #[command(flatten)]
     channel: ChannelArgs,
-    /// Show which blocks the archive lacks, and change nothing.
+    /// Show which blocks are missing from the archive, without changing anything.
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation before abandoning missing blocks.
@@ -79,8 +80,8 @@ fn summary(acceptance: &ArchiveAcceptance) -> String {
     let ranges = ranges.collect::<Vec<_>>().join(", ");
     match (&acceptance.location, ranges.is_empty()) {
         (Some(location), true) => format!("the archive at {location} has all pruned blocks"),
-        (Some(location), false) => format!("the archive at {location} lacks blocks {ranges}"),
-        (None, true) => "no archive is set".to_owned(),
-        (None, false) => format!("no archive is set, so the node does not serve blocks {ranges}"),
+        (Some(location), false) => format!("the archive at {location} is missing blocks {ranges}"),
+        (None, true) => "no archive is configured".to_owned(),
+        (None, false) => format!("no archive is configured, so the node does not serve blocks {ranges}"),
     }
 }

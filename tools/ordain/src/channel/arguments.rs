@@ -45,11 +45,11 @@ impl ChannelArgs {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct AdminArgs {
-    /// Connection file (JSON) with the nodes' admin addresses [default: the file that `ORDAIN_CONNECTION` names, or
-    /// ./connection.json, unless --admin is an address that it does not list].
+    /// Connection file (JSON) with the nodes' admin addresses [default: the file specified by `ORDAIN_CONNECTION`, or
+    /// ./connection.json; the default is ignored if it does not list the --admin address].
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
-    /// Admin listener of one node.
+    /// Address of a single node's admin listener.
     #[arg(short, long, value_name = "HOST:PORT", alias = "orderer-address")]
     admin: Option<String>,
     /// Print the node's responses as JSON, one object per line.
@@ -64,7 +64,7 @@ impl AdminArgs {
         let file = connection_file(self.connection.as_deref(), self.admin.as_slice());
         file.map_err(|failure| match &self.connection {
             Some(path) if !path.exists() && is_channel_name(path) => failure.hint(
-                "-c names a connection file here; pass the channel as an argument, or with --channelID",
+                "in this command, -c specifies a connection file; pass the channel as an argument or with --channelID",
             ),
             _ => failure,
         })
@@ -179,7 +179,7 @@ impl AdminArgs {
 
 fn no_node() -> Failure {
     Failure::usage("no node specified")
-        .hint("specify its admin listener with --admin, or a connection file with -c")
+        .hint("specify the node's admin address with --admin, or a connection file with -c")
 }
 
 /// Whether `path` looks like a channel name, which osnadmin expects after `-c`.

@@ -81,11 +81,12 @@ fn select(
         None => Ok(None),
         Some(config) if is_confirmed(config) => Ok(Some(config.block.clone())),
         Some(config) => Err(Failure::new(format!(
-            "cannot choose a block to join with: config block {} has other consenters, but fewer than {needed} of \
-             {node_count} nodes report it",
+            "cannot select a join block: config block {} has a different consenter set, but fewer than \
+             {needed} of {node_count} nodes report it",
             config.block.number()
         ))
-        .hint("start more nodes, or get the block from a node that you trust with ordain channel fetch CHANNEL config, and pass it with --block")),
+        .hint("start more nodes, or fetch the block from a trusted node with ordain channel fetch CHANNEL config, \
+             and pass it with --block")),
     }
 }
 

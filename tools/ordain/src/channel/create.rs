@@ -22,13 +22,13 @@ use crate::{Failure, admin_tls, membership, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Create a channel with the nodes and organisations of an existing one, and join all nodes.
+/// Create a channel with the nodes and organisations of an existing channel, and join all nodes to it.
 ///
 /// The new channel starts with a copy of the existing channel's current config: consenters, organisations, policies and
 /// batch settings. The command waits until the channel is ready. Other commands then select it with --channel.
 ///
-/// The connection file must list all consenters, and all its nodes must be running. If the command is interrupted, run it again. For
-/// a channel with other members, use ordain genesis and ordain channel join.
+/// The connection file must list all consenters, and all listed nodes must be running. If the command is interrupted,
+/// run it again. To create a channel with different members, use ordain genesis and ordain channel join.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel create payments
@@ -46,7 +46,7 @@ pub(super) struct Args {
     /// How long to wait for the channel to become ready.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = crate::genesis::duration)]
     timeout: Duration,
-    /// Connection file (JSON) with the nodes' admin listeners [default: the file that `ORDAIN_CONNECTION` names, or
+    /// Connection file (JSON) with the nodes' admin addresses [default: the file specified by `ORDAIN_CONNECTION`, or
     /// ./connection.json].
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
@@ -116,7 +116,7 @@ async fn survey(
                 }
             };
             let response = answer(&admin, response).await;
-            response.map_err(|failure| failure.append("; all nodes of the connection file must be running"))
+            response.map_err(|failure| failure.append("; all nodes in the connection file must be running"))
         };
         let (existing, new) = (info(source).await?, info(channel).await?);
         nodes.push(Node {
@@ -152,14 +152,14 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
         blocks = config_blocks(nodes, source).await?;
     }
     let Some(first) = blocks.first() else {
-        return Err(
-            Failure::new(format!("no node of the connection file orders channel {source}"))
-                .hint("join it first with ordain channel join, or specify another channel with --from"),
-        );
+        return Err(Failure::new(format!(
+            "no node in the connection file is ordering channel {source}"
+        ))
+        .hint("join the channel first with ordain channel join, or specify another channel with --from"));
     };
     if differ(&blocks) {
         return Err(
-            Failure::new(format!("the nodes report different configs of channel {source}"))
+            Failure::new(format!("the nodes report different configs for channel {source}"))
                 .hint("wait until ordain status shows no lag, and try again"),
         );
     }

@@ -16,29 +16,30 @@ use super::arguments::AdminArgs;
 
 /// Fetch one block of a channel from a node.
 ///
-/// The block is written as the node stores it, as a serialized common.Block: ordain block and ordain config read it, and
-/// another node can join with the newest config block. It is not verified; ordain deliver does that.
+/// The block is written exactly as the node stores it, as a serialized common.Block. It can be read with ordain block
+/// and ordain config, and another node can join with the newest config block. The block is not verified; use ordain
+/// deliver for that.
 ///
-/// The block comes from a node that orders the channel. If there is none, it comes from another consenter, with a warning that
-/// newer blocks may exist.
+/// The block is fetched from a node that is ordering the channel. If there is none, it is fetched from another
+/// consenter, with a warning that newer blocks may exist.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel fetch mychannel config -o mychannel_config.block --admin localhost:7053
   ordain channel fetch mychannel newest -o newest.block --admin localhost:7053 && ordain block newest.block
   ordain channel fetch 0 -o genesis.block -c connection.json
 
-Exit status: 0 when the block is written; 1 when no node has such a block or channel, or none responds.")]
+Exit status: 0 if the block was written; 1 if no node has the block or channel, or no node responds.")]
 pub(super) struct Args {
     /// Name of the channel; may be omitted [default: the channel of the connection file].
     #[arg(value_name = "CHANNEL")]
     first: Option<String>,
-    /// newest, oldest, config (the newest config block), or a number.
+    /// Block to fetch: newest, oldest, config (the newest config block), or a block number.
     #[arg(value_name = "BLOCK")]
     second: Option<String>,
     /// Name of the channel, as an alternative to the CHANNEL argument.
     #[arg(long, alias = "channelID", value_name = "NAME", conflicts_with = "second")]
     channel: Option<String>,
-    /// The block, in osnadmin's syntax.
+    /// Block to fetch, in osnadmin's syntax.
     #[arg(
         short = 'b',
         long = "blockID",
@@ -47,7 +48,7 @@ pub(super) struct Args {
         conflicts_with = "second"
     )]
     block_id: Option<String>,
-    /// File to write, only on success; standard output if not given.
+    /// Output file, written only on success; defaults to standard output.
     #[arg(short, long, value_name = "FILE", alias = "outputfile", short_alias = 'f')]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -68,7 +69,7 @@ impl Args {
         };
         let block = block
             .parse()
-            .map_err(|error| Failure::usage(error).hint("the last argument is the BLOCK"))?;
+            .map_err(|error| Failure::usage(error).hint("the last argument must specify the block"))?;
         let (channel, json) = (self.admin.channel(channel)?, self.admin.json);
         let fetched = from_any(self.admin.clients().await?, &channel, block).await?;
         write(&fetched, self.output, json)

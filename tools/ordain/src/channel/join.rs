@@ -26,16 +26,17 @@ const BLOCK_FILES: &str = "ordain genesis creates the first block of a new chann
 /// Delay between connection attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Join a channel using its config block; with a connection file, join all listed nodes that lack the channel.
+/// Join a channel using its config block; with a connection file, join all listed nodes that have not yet joined.
 ///
-/// Waits for nodes that are just starting. The node then fetches all blocks of the channel, unless --recent or --at is given.
+/// Waits for nodes that are still starting. Each node then fetches all blocks of the channel, unless --recent or --at
+/// is specified.
 ///
-/// A solo channel is joined on one node only. A genesis block whose consenters could never reach a quorum is refused.
+/// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected.
 #[derive(Debug, clap::Args)]
 #[command(
     mut_arg("admin", as_osnadmin),
     after_long_help = "Examples:
-  ordain channel join                  all nodes of ./connection.json, with the genesis block that it names
+  ordain channel join                  all nodes of ./connection.json, using its genesis block
   ordain channel join --block mychannel.block --admin localhost:7053
   ordain channel join --recent --admin localhost:7053         without the old blocks"
 )]
@@ -121,10 +122,10 @@ async fn join_recent(
     };
     if *status == 404 {
         let text = format!(
-            "{} cannot join at a recent block: it is Fabric's orderer or an older Ordain",
+            "{} cannot join at a recent block: the node runs Fabric's orderer or an older version of Ordain",
             client.url()
         );
-        return Err(Failure::new(text).hint("upgrade it, or join without --recent and --at"));
+        return Err(Failure::new(text).hint("upgrade the node, or join without --recent or --at"));
     }
     match reason.split_once("; next: ") {
         Some((what, next)) => Err(Failure::new(what).hint(next)),
@@ -166,10 +167,9 @@ fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Byt
         _ => return refuse(what_else(&content).to_owned()),
     };
     match (channel, ConfigBlock::read(&block)) {
-        (Some(named), Ok(read)) if read.channel_id != *named => refuse(format!(
-            "is a block of channel {}, not of {named}",
-            read.channel_id
-        )),
+        (Some(named), Ok(read)) if read.channel_id != *named => {
+            refuse(format!("is a block of channel {}, not {named}", read.channel_id))
+        }
         // The node validates the block further.
         _ => Ok(content),
     }
@@ -244,6 +244,6 @@ mod tests {
             check(block.clone(), Path::new("f"), Some(&channel))
         };
         assert_eq!(check("raft-one").unwrap(), block);
-        assert!(format!("{:?}", check("other").unwrap_err()).contains("of channel raft-one, not of other"));
+        assert!(format!("{:?}", check("other").unwrap_err()).contains("of channel raft-one, not other"));
     }
 }

@@ -61,8 +61,8 @@ async fn check_solo(
     if joining.len() > 1 {
         return Err(
             refusal(format!("and {} nodes would join it", joining.len())).hint(
-                "for several nodes, create the block with ordain genesis --consensus etcdraft; for one node, \
-             select it with -c and --admin",
+                "to use several nodes, create the block with ordain genesis --consensus etcdraft; to join a \
+                 single node, select it with -c and --admin",
             ),
         );
     }
@@ -79,8 +79,8 @@ async fn check_solo(
     };
     holder.map_or(Ok(()), |holder| {
         Err(refusal(format!("and {holder} has already joined it")).hint(
-            "to add nodes, run ordain config migrate-to-raft, and let them join with the newest config block (ordain channel \
-             fetch CHANNEL config)",
+            "to add nodes, run ordain config migrate-to-raft, then join them with the newest config block \
+             (ordain channel fetch CHANNEL config)",
         ))
     })
 }
@@ -125,8 +125,9 @@ fn warn_of_other_addresses(config: &Bundle, file: &ConnectionFile, nodes: &Runni
         .collect();
     if entries.len() > 1 && !unlisted.is_empty() {
         output::warn(&[format!(
-            "the block lists consenters at {}, but the connection file has other addresses for their nodes; the channel orders only \
-             if the nodes reach each other at the block's addresses",
+            "the block lists consenters at {}, but the connection file has different addresses for these \
+             nodes; the channel can only order transactions if the nodes can reach each other at the \
+             addresses in the block",
             unlisted.join(", ")
         )]);
     }

@@ -27,14 +27,15 @@ use super::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
 pub(super) use join::wait_for_listeners;
 
-/// Create, join and leave channels, list them, fetch and prune blocks, submit config updates.
+/// Create, join, leave and list channels, fetch and prune blocks, and submit config updates.
 ///
 /// Connects to a node's admin listener, like osnadmin: over https with --ca, --client-cert and --client-key, otherwise
 /// over plain http. Prints text, or the node's raw response with --json. If the node rejects the request, the exit
 /// status is 1 regardless of the HTTP status.
 ///
-/// The flags of osnadmin work too: --channelID, --config-block, -o, --ca-file. Three things differ: -c is the connection file, -o of
-/// fetch is the output file, and remove asks first, unless --yes is given.
+/// The osnadmin flags --channelID, --config-block, -o and --ca-file are also accepted. There are three differences: -c
+/// specifies the connection file, -o specifies the output file for fetch, and remove asks for confirmation unless --yes
+/// is passed.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel create payments
@@ -70,9 +71,9 @@ enum Action {
     },
     /// Show a node's role, status and height in a channel, and any problems.
     ///
-    /// On a Raft or BFT channel, the second line shows the node's id, the leader, the term or view, the active members, and for BFT
-    /// the quorum. Further lines list unreachable members, problems that stop the channel or the node, and the range of pruned and
-    /// archived blocks. The default channel is that of the connection file.
+    /// On a Raft or BFT channel, the second line shows the node's id, the leader, the term or view, the active members,
+    /// and for BFT the quorum. Further lines list unreachable members, problems that stop the channel or the node, and
+    /// the range of pruned and archived blocks. The channel defaults to the one in the connection file.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -84,7 +85,7 @@ enum Action {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Remove a channel from one node, with its blocks and its consensus log.
+    /// Remove a channel from one node, including its blocks and consensus log.
     ///
     /// The other nodes and the channel config are unaffected; use ordain config remove-consenter to change the config.
     /// The data cannot be restored, so the command asks for confirmation. The node can rejoin a channel with that name

@@ -12,15 +12,15 @@ use crate::{Failure, output, prompt};
 /// Delete old blocks of a channel from the disk of one node.
 ///
 /// Deletes only whole block files, and only once they are in the node's archive (FileLedger.Archive), from which the
-/// node continues to serve them. Without an archive, another orderer must serve them. The node keeps the newest file,
-/// the blocks needed to verify the chain, and blocks that another consenter still lacks. To prune automatically, set
-/// FileLedger.Retain.
+/// node continues to serve them. Without an archive, the blocks must be available from another orderer. The node keeps
+/// the newest file, the blocks needed to verify the chain, and blocks that another consenter has not yet received. To
+/// prune automatically, set FileLedger.Retain.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel prune mychannel --older-than 30d --admin localhost:7053 --dry-run
   ordain channel prune mychannel --older-than 30d --admin localhost:7053
 
-Exit status: 0 all eligible blocks were pruned, possibly none; 1 the node refuses, or does not answer.")]
+Exit status: 0 if all eligible blocks (if any) were pruned; 1 if the node rejects the request or does not respond.")]
 pub(super) struct Args {
     #[command(flatten)]
     channel: ChannelArgs,
@@ -28,10 +28,11 @@ pub(super) struct Args {
     /// FileLedger.Retain].
     #[arg(long, value_name = "TIME", value_parser = age)]
     older_than: Option<Duration>,
-    /// Show which blocks would be pruned, and change nothing.
+    /// Show which blocks would be pruned, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Also prune blocks that neither the archive nor another orderer has. They are lost permanently, so on a terminal the command asks first.
+    /// Also prune blocks that are not available from the archive or another orderer. These blocks are lost permanently,
+    /// so the command asks for confirmation when run in a terminal.
     #[arg(long)]
     last_copy: bool,
     /// Do not ask for confirmation.
@@ -131,7 +132,7 @@ fn joined(earlier: PruneReport, mut later: PruneReport) -> PruneReport {
 fn summary(report: &PruneReport, request: PruneRequest) -> String {
     let (from, first) = (report.from, report.first_block);
     if from >= first {
-        return format!("nothing to prune; the disk has the blocks from {first} on");
+        return format!("nothing to prune; the first block on disk is {first}");
     }
     let verb = if request.dry_run {
         "would be pruned"
@@ -148,9 +149,10 @@ fn summary(report: &PruneReport, request: PruneRequest) -> String {
 fn consequence(report: &PruneReport, request: PruneRequest) -> Option<String> {
     let newcomers = "new peers, Fabric's orderers, agents and backups";
     (report.from < report.first_block).then(|| match &report.copy {
-        Some(copy) => format!("the pruned blocks are then served from {copy}: {newcomers} need that copy or a complete node"),
+        Some(copy) => format!("the pruned blocks are then served from {copy}: {newcomers} need that copy or a node with the full chain"),
         None if request.last_copy => format!("no other copy is known: without one, {newcomers} cannot read the channel from the genesis block"),
-        None => format!("the node has no archive and no other orderer serves them, so this needs --last-copy; {newcomers} could not read the channel from its start"),
+        None => format!("the node has no archive and no other orderer serves these blocks, so pruning requires --last-copy; \
+             {newcomers} would be unable to read the channel from the genesis block"),
     })
 }
 

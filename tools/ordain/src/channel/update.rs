@@ -21,7 +21,7 @@ use crate::{consenters, lockout};
 pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result<Bytes, Failure> {
     let refuse = |what: String| {
         Err(Failure::new(format!("{}: {what}", file.display()))
-            .hint("expected a signed envelope of type CONFIG_UPDATE for the given channel"))
+            .hint("expected a signed envelope of type CONFIG_UPDATE for the specified channel"))
     };
     let opened = match Opened::open(envelope.clone()) {
         Ok(opened) => opened,
@@ -38,7 +38,7 @@ pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result
         ConfigUpdateEnvelope::decode(opened.data).and_then(|outer| ConfigUpdate::decode(outer.config_update));
     let update = match update {
         Ok(update) => update,
-        Err(error) => return refuse(format!("has no valid config update: {error}")),
+        Err(error) => return refuse(format!("does not contain a valid config update: {error}")),
     };
     for (place, named) in [("header", &header.channel_id), ("update", &update.channel_id)] {
         if named != channel.as_str() {

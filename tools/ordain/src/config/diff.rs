@@ -15,10 +15,10 @@ use super::session::Session;
 use super::show::ShowArgs;
 use super::{file, task};
 
-/// Compute the update from one config to another, and show it.
+/// Compute and show the update from one config to another.
 ///
-/// Configs are JSON (as fetch writes it), protobuf, or config blocks. With one file, the other config is the current one.
-/// On a BFT channel the policy `BlockValidation` is derived from the consenters.
+/// Configs can be JSON (as written by fetch), protobuf, or config blocks. If only one file is specified, it is compared
+/// with the current config. On a BFT channel, the `BlockValidation` policy is derived from the consenters.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config diff edited.json -c connection.json --output update.pb

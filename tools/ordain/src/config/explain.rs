@@ -11,7 +11,7 @@ use super::report::Report;
 use super::session::Session;
 use super::show::ShowArgs;
 
-/// Show the changes in an update file, and its required and present signatures.
+/// Show the changes in an update file, the signatures it requires, and the signatures it already has.
 #[derive(Debug, clap::Args)]
 // In this command, --config specifies a channel config, not a connection file.
 #[command(mut_arg("connection", |connection| connection.visible_alias(None)))]

@@ -23,7 +23,7 @@ pub(super) struct Args {
     /// Output format.
     #[arg(long, value_enum, default_value_t = Format::Json)]
     format: Format,
-    /// File to write to; standard output if not given.
+    /// Output file; defaults to standard output.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub(super) struct Args {
 enum Format {
     /// JSON, with nested messages decoded.
     Json,
-    /// The serialized message; a block as the node stores it.
+    /// The serialized message; blocks are written exactly as the node stores them.
     Protobuf,
 }
 

@@ -40,7 +40,7 @@ pub(super) fn config(path: &Path) -> Result<ConfigFile, Failure> {
     let json = text.filter(|text| text.trim_start().starts_with('{'));
     if let Some(text) = json {
         let encoded = json::encode("common.Config", text, json::Options::default());
-        let encoded = encoded.map_err(|error| failed("config as JSON", &error))?;
+        let encoded = encoded.map_err(|error| failed("JSON config", &error))?;
         return decode(&encoded[..]).map_err(|error| failed("config", &error));
     }
     if bytes.first() != Some(&BLOCK_BEGIN) {
@@ -67,7 +67,7 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
     const NAME: &str = "org";
     let failed = |error: &dyn std::fmt::Display| {
         Failure::new(format!(
-            "{} is not an organisation as JSON: {error}",
+            "{} is not a valid JSON organisation definition: {error}",
             path.display()
         ))
     };

@@ -47,18 +47,19 @@ use task::Task;
 
 /// Change the configuration of a channel.
 ///
-/// Commands such as set-batch fetch the current config, make one change, show it with the signatures it needs, sign it,
-/// ask for confirmation, submit it, and wait until the new config is in a block. If several organisations must sign,
-/// --output writes the update to a file, which each of them signs (sign) and one submits (submit).
+/// Commands such as set-batch fetch the current config, make one change, show it along with the required signatures,
+/// sign it, ask for confirmation, submit it, and wait until the new config is committed. If several organisations must
+/// sign, use --output to write the update to a file; each organisation then signs it with the sign command, and one of
+/// them submits it with the submit command.
 ///
-/// Without --sign-as and --msp, the commands use the administrators that belong to the connection file: the one of its own
-/// organisation, and the one whose TLS certificate is in `admin_tls`.
+/// Without --sign-as and --msp, the commands use the administrators associated with the connection file: the
+/// administrator of its organisation, and the administrator whose TLS certificate is in `admin_tls`.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  One administrator is enough:
+  A change that requires one administrator:
     ordain config set-batch -c connection.json --max-messages 200
 
-  Two organisations have to agree:
+  A change that two organisations must approve:
     ordain config add-org application Org3MSP --org-msp org3/msp -c connection.json --sign-as org1/admin/msp --output add-org3.pb
     ordain config explain add-org3.pb -c connection.json
     ordain config sign add-org3.pb -c connection.json --sign-as org2/admin/msp
@@ -79,7 +80,7 @@ enum Action {
     Explain(explain::Args),
     Sign(sign::Args),
     Submit(submit::Args),
-    /// Change the limits and the timeout of blocks.
+    /// Change the batch size limits and the batch timeout.
     #[command(
         // Here --timeout is the batch timeout.
         mut_arg("wait_max", |wait_max| wait_max.visible_alias(None)),
@@ -87,16 +88,16 @@ enum Action {
   ordain config set-batch -c connection.json --max-messages 200 --timeout 500ms"
     )]
     SetBatch(Task<edits::SetBatch>),
-    /// Change options of raft or BFT: timeouts, heartbeats, the size of the request pool.
+    /// Change Raft or BFT options, such as timeouts, heartbeats and the request pool size.
     ///
-    /// ordain config fetch shows all of them, below `ConsensusType`.
+    /// Run ordain config fetch to see all options, under `ConsensusType`.
     #[command(after_long_help = "Examples:
   ordain config set-options leader_heartbeat_timeout=3s request_pool_size=5000 -c connection.json --sign-as admin/msp
 
-  On a raft channel:
+  On a Raft channel:
     ordain config set-options election_tick=20 -c connection.json --sign-as admin/msp")]
     SetOptions(Task<edits::SetOptions>),
-    /// Add an organisation, with the usual policies.
+    /// Add an organisation with the default policies.
     #[command(after_long_help = "Example:
   ordain config add-org application Org3MSP --org-msp org3/msp \\
       -c connection.json --sign-as org1/admin/msp --sign-as org2/admin/msp")]
@@ -122,12 +123,12 @@ enum Action {
   ordain config set-anchor-peers Org1MSP peer0.org1.example.com:7051 \\
       -c connection.json --sign-as org1/admin/msp")]
     SetAnchorPeers(Task<edits::SetAnchorPeers>),
-    /// Replace the endpoints of an orderer organisation: its addresses for clients and nodes.
+    /// Replace the endpoints that clients and nodes use to reach an orderer organisation.
     #[command(after_long_help = "Example:
   ordain config set-endpoints OrdererMSP orderer0.example.com:7050 \\
       -c connection.json --sign-as ordererorg/admin/msp")]
     SetEndpoints(Task<edits::SetEndpoints>),
-    /// Add a consenter to a raft or BFT channel.
+    /// Add a consenter to a Raft or BFT channel.
     ///
     /// Start the node and join it to the channel first: until it has caught up, it counts as a failed node. Add or
     /// remove one consenter at a time. ordain network add-node performs all these steps and generates the node's files.
@@ -139,11 +140,11 @@ enum Action {
     ordain config add-consenter orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
         --identity OrdererMSP:orderer4/msp/signcerts/cert.pem -c connection.json --sign-as admin/msp")]
     AddConsenter(Task<edits::AddConsenter>),
-    /// Remove a consenter from a raft or BFT channel.
+    /// Remove a consenter from a Raft or BFT channel.
     #[command(after_long_help = "Example:
   ordain config remove-consenter orderer3.example.com:7050 -c connection.json --sign-as admin/msp")]
     RemoveConsenter(Task<edits::RemoveConsenter>),
-    /// Replace a consenter by another node, or change its address, or its identity on a BFT channel.
+    /// Replace a consenter with another node, or change its address or (on a BFT channel) its identity.
     #[command(after_long_help = "Example:
   ordain config replace-consenter orderer3.example.com:7050 orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
       -c connection.json --sign-as admin/msp")]
@@ -159,8 +160,8 @@ enum Action {
     RotateConsenterCert(Task<edits::RotateConsenterCert>),
     /// Set a policy.
     ///
-    /// A rule is ANY, ALL or MAJORITY with the name of a policy one level below, or an expression of roles with AND, OR
-    /// and `OutOf`.
+    /// A rule is either ANY, ALL or MAJORITY followed by the name of a sub-policy, or an expression that combines roles
+    /// with AND, OR and `OutOf`.
     #[command(after_long_help = "Example:
   ordain config set-policy /Channel/Application/Endorsement \"OutOf(2, 'Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')\" \\
       -c connection.json --sign-as org1/admin/msp")]

@@ -76,7 +76,7 @@ pub(super) fn signatures(explanation: &Explanation) -> Vec<String> {
     let ignored = given.saturating_sub(counted.len());
     if ignored > 0 {
         lines.push(format!(
-            "{STEP}{ignored} more ignored as unknown, invalid or duplicate"
+            "{STEP}{ignored} other signature(s) ignored as unknown, invalid or duplicate"
         ));
     }
     lines

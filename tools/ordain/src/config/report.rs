@@ -57,8 +57,8 @@ impl Report {
             return Err(failure.hint("no signature can satisfy the policies above"));
         }
         Err(failure.hint(format!(
-            "add signatures of {} with --sign-as, or write the update to a file with --output and let others sign it \
-             with ordain config sign",
+            "add signatures from {} with --sign-as, or write the update to a file with --output and have \
+             others sign it with ordain config sign",
             missing.join(", ")
         )))
     }

@@ -30,7 +30,7 @@ pub(super) struct SendArgs {
     /// in the connection file.
     #[arg(long, value_name = "HOST:PORT", require_equals = true, num_args = 0..=1, default_missing_value = "")]
     admin: Option<String>,
-    /// Exit when the node has accepted the update, without waiting for its block.
+    /// Exit as soon as the node has accepted the update, without waiting for its block.
     #[arg(long)]
     no_wait: bool,
     /// How long to wait for each step: for the node to accept the update, for its block, and for changed consenters to be active.
@@ -114,7 +114,7 @@ impl SendArgs {
         let (connection, signer) = (&session.connection, &session.signer);
         let ordered = wait_until_ordered(connection, signer, first, update, self.wait_max);
         Ok(Wait::default()
-            .until("the block with the update", ordered)
+            .until("the block containing the update", ordered)
             .await??)
     }
 }
@@ -162,8 +162,8 @@ fn nobody_is_known_alive(reason: &str) -> bool {
 async fn explain_conflict(refusal: Failure, session: &Session, sequence: ConfigSeq) -> Failure {
     match session.config().await {
         Ok(now) if now.bundle.sequence() != sequence => refusal.hint(format!(
-            "another update was ordered first, in block {}: the config went from {sequence} to {}; repeat the \
-             command to start from the new config",
+            "another update was ordered first, in block {}: the config sequence changed from {sequence} to \
+             {}; run the command again to start from the new config",
             now.block.number(),
             now.bundle.sequence()
         )),
@@ -183,8 +183,10 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
     let is_temporary = may_pass || nobody_is_known_alive(info);
     let name = broadcast::status_name(*status);
     let failure = if error.is_outcome_unknown() {
-        Failure::new(format!("the update is not confirmed: {name} {info}"))
-            .hint("it may still be ordered: ordain config fetch shows whether it has taken effect. It cannot be applied twice")
+        Failure::new(format!("the update is not confirmed: {name} {info}")).hint(
+            "the update may still be ordered; run ordain config fetch to check whether it has taken effect. \
+                 It cannot be applied twice",
+        )
     } else {
         Failure::new(format!("the node refused the update: {name} {info}")).hint(advice(*status, info))
     };
@@ -196,12 +198,12 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
 
 /// Advice for a refusal with this `common.Status` and reason.
 fn advice(status: i32, info: &str) -> &'static str {
-    const CORRECT_IT: &str = "this update can never be ordered: correct it, and have it signed again";
+    const CORRECT_IT: &str = "this update can never be ordered; correct it and collect the signatures again";
     match status {
         400 if info.contains("invalid consenter mapping") => CORRECT_IT,
         503 if info.contains(REFUSED_BY_CONSENSUS) => CORRECT_IT,
         400 if info.contains("certificate") => {
-            "a certificate in the update caused the rejection, not a signature. A consenter's certificate \
+            "the update was rejected because of a certificate, not a signature. A consenter's certificate \
              must be valid and issued by a TLS CA in an orderer organisation's MSP; add a CA with ordain \
              config set-org-msp"
         }
@@ -211,9 +213,10 @@ fn advice(status: i32, info: &str) -> &'static str {
              the orderers' writers policy: use a connection file whose identity satisfies these policies"
         }
         503 => {
-            "the update was not ordered: submit it again in a moment; ordain status shows whether the channel is ready"
+            "the update was not ordered; submit it again shortly, or run ordain status to check whether the \
+             channel is ready"
         }
-        _ => "ordain config explain shows which signatures the policies require, and who has signed",
+        _ => "run ordain config explain to see which signatures the policies require and who has signed",
     }
 }
 
@@ -229,7 +232,7 @@ async fn by_rest(session: &Session, address: &str, sealed: Bytes) -> Result<(), 
     file.admin_tls = admin_tls::of(&file, None).await?;
     let clients: Vec<AdminClient> = file.admins().map_err(Failure::from)?;
     let first = clients.into_iter().next();
-    let client = first.ok_or_else(|| Failure::usage("no node with an admin listener specified"))?;
+    let client = first.ok_or_else(|| Failure::usage("no node with an admin listener was specified"))?;
     let Err(error) = client.update(sealed).await else {
         return Ok(());
     };
@@ -251,7 +254,7 @@ mod tests {
 
     #[test]
     fn temporary_and_permanent_refusals_are_distinguished() {
-        assert!(advice(503, "").contains("submit it again in a moment"));
+        assert!(advice(503, "").contains("submit it again shortly"));
         assert!(advice(503, "consensus refuses the config: policy").contains("never be ordered"));
         assert!(advice(403, "").contains("writers policy"));
         assert!(advice(400, "policy is not satisfied").contains("which signatures"));

@@ -18,13 +18,13 @@ use crate::enrolment::Enrolment;
 /// TLS certificates of a consenter.
 #[derive(Debug, Args)]
 pub(in crate::config) struct CertificateArgs {
-    /// TLS certificate (PEM), as client and as server.
+    /// TLS certificate (PEM), used for both client and server connections.
     #[arg(long = "tls-cert", value_name = "FILE", conflicts_with_all = ["client", "server"])]
     both: Option<PathBuf>,
-    /// TLS client certificate, if it differs from the server's.
+    /// TLS client certificate, if it differs from the server certificate.
     #[arg(long = "client-tls-cert", value_name = "FILE")]
     client: Option<PathBuf>,
-    /// TLS server certificate, if it differs from the client's.
+    /// TLS server certificate, if it differs from the client certificate.
     #[arg(long = "server-tls-cert", value_name = "FILE")]
     server: Option<PathBuf>,
 }
@@ -93,7 +93,8 @@ impl IdentityArgs {
 /// Arguments for checking whether a new consenter has caught up.
 #[derive(Debug, Args)]
 struct ProgressArgs {
-    /// Admin listener of the new node, to verify its keys and whether it has the channel's blocks [default: the one in the connection file].
+    /// Admin listener of the new node, used to verify its keys and check that it has the channel's blocks [default: the
+    /// address in the connection file].
     #[arg(long, value_name = "HOST:PORT")]
     node_admin: Option<Address>,
 }
@@ -112,12 +113,12 @@ impl ProgressArgs {
         match session.progress(address, self.node_admin.as_ref()).await {
             Progress::Follows => Vec::new(),
             Progress::Behind(why) => vec![format!(
-                "{address} is not following {channel} yet: {why}. Until it is, one more failure can stop the \
-                 channel: join it to the channel first (ordain channel join)"
+                "{address} is not following {channel} yet: {why}. Until it catches up, one more failure can \
+                 stop the channel; join the node to the channel first (ordain channel join)"
             )],
             Progress::Unknown => vec![format!(
-                "cannot determine whether {address} follows {channel}; until it does, it counts as a failed \
-                 node. Specify its admin listener with --node-admin"
+                "cannot determine whether {address} follows {channel}; the node counts as failed until it \
+                 has caught up. Specify its admin listener with --node-admin"
             )],
         }
     }

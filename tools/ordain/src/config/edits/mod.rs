@@ -61,7 +61,7 @@ pub(super) struct SetBatch {
     /// Preferred maximum size of a block in bytes.
     #[arg(long, value_name = "BYTES")]
     preferred_bytes: Option<u32>,
-    /// How long a block's first envelope waits for others, such as 500ms or 2s.
+    /// How long to wait for more envelopes before cutting a block, such as 500ms or 2s.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     timeout: Option<Duration>,
 }
@@ -94,8 +94,7 @@ fn long_timeout(timeout: Duration) -> Option<String> {
 
 #[derive(Debug, Args)]
 pub(super) struct SetOptions {
-    /// An option and its new value, such as `leader_heartbeat_timeout=3s`, named as in the config or in
-    /// `configtx.yaml`.
+    /// Option to set, such as `leader_heartbeat_timeout=3s`; use the name from the config or from `configtx.yaml`.
     #[arg(value_name = "NAME=VALUE", required = true, value_parser = option)]
     options: Vec<(String, String)>,
 }

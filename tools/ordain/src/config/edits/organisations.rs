@@ -76,11 +76,11 @@ impl Edit for AddOrg {
 impl AddOrg {
     fn refuse_misplaced(&self) -> Result<(), Failure> {
         match self.part {
-            PartArg::Orderer if !self.anchor_peer.is_empty() => {
-                Err(Failure::usage("--anchor-peer is for application organisations"))
-            }
+            PartArg::Orderer if !self.anchor_peer.is_empty() => Err(Failure::usage(
+                "--anchor-peer only applies to application organisations",
+            )),
             PartArg::Application if !self.endpoint.is_empty() => {
-                Err(Failure::usage("--endpoint is for orderer organisations"))
+                Err(Failure::usage("--endpoint only applies to orderer organisations"))
             }
             _ => Ok(()),
         }

@@ -21,17 +21,18 @@ use crate::enrolment::Enrolment;
 
 const LIST_ADMIN: &str = "list its admin listener in the connection file";
 
-/// Move a channel from Raft to BFT, with the same consenters, while its nodes run.
+/// Migrate a channel from Raft to BFT with the same consenters, while its nodes are running.
 ///
-/// All consenters must be reachable. The command gets their enrolment certificates from the nodes, and verifies them and all
-/// steps before it changes anything.
+/// All consenters must be reachable. The command fetches their enrolment certificates from the nodes, and validates the
+/// certificates and all migration steps before making any changes.
 ///
 /// It then submits up to four config updates, each after the previous one is committed: channel capability `V3_0` if
 /// missing, maintenance mode on, the consensus type with the consenters' identities, and maintenance mode off. Clients
 /// are rejected from the second update until the end. If the command is interrupted, run it again to resume.
 ///
 /// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
-/// if the connection file refers to one; otherwise pass --msp and --msp-id. There is no way back to Raft.
+/// if the connection file refers to one; otherwise pass --msp and --msp-id. The channel cannot be migrated back to
+/// Raft.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config migrate-to-bft -c connection.json --dry-run
@@ -117,7 +118,9 @@ fn print(identities: &Identities) {
 fn read_given(given: &[ConsenterIdentity]) -> Result<Identities, Failure> {
     for (index, ConsenterIdentity { address, .. }) in given.iter().enumerate() {
         if given[..index].iter().any(|earlier| earlier.address == *address) {
-            return Err(Failure::usage(format!("--identity is given twice for {address}")));
+            return Err(Failure::usage(format!(
+                "--identity is specified more than once for {address}"
+            )));
         }
     }
     given.iter().map(ConsenterIdentity::read).collect()
@@ -165,7 +168,7 @@ fn require_running<'a>(
     let (address, channel) = (address(entry), current.channel_id());
     let Some(node) = nodes.of(entry) else {
         return Err(Failure::new(format!(
-            "consenter {address} cannot be reached, and the migration needs all consenters"
+            "consenter {address} cannot be reached; the migration requires all consenters to be reachable"
         ))
         .hint(format!(
             "start the node, or remove it (ordain config remove-consenter). If it is already running, {LIST_ADMIN}"
@@ -173,12 +176,12 @@ fn require_running<'a>(
     };
     match node.keys() {
         Some(keys) if keys.has_new_enrolment_key || keys.has_new_tls_key => Err(Failure::new(format!(
-            "consenter {address} has new keys that it does not use yet"
+            "consenter {address} has new keys that are not yet in use"
         ))
         .hint("run ordain config rotate first")),
         Some(keys) if keys.channels.iter().all(|listed| listed.name != channel.as_str()) => Err(
-            Failure::new(format!("consenter {address} does not order channel {channel}")).hint(
-                "join it to the channel (ordain channel join), and wait until ordain status shows no lag",
+            Failure::new(format!("consenter {address} is not ordering channel {channel}")).hint(
+                "join the node to the channel (ordain channel join), and wait until ordain status shows no lag",
             ),
         ),
         _ => Ok(node),
@@ -213,7 +216,7 @@ pub(super) async fn verify(
         );
         if members - unverified.len() < quorum(next) {
             return Err(Failure::new(what)
-                .hint("list their admin listeners, or their addresses for clients, in the connection file"));
+                .hint("list their admin listeners or client addresses in the connection file"));
         }
         warnings.push(what);
     }

@@ -37,8 +37,9 @@ pub(super) use raft::Args as ToRaft;
 const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave maintenance mode with ordain config \
      maintenance off";
 /// Advice if the new BFT members order nothing.
-const NOT_ORDERING: &str = "the consensus type is now BFT, and a quorum of nodes must run BFT: restart any Fabric nodes. ordain doctor \
-     reports other causes; for wrong identities see docs/operating/bft.md#wrong-identities";
+const NOT_ORDERING: &str = "the consensus type is now BFT, so a quorum of nodes must be running BFT; restart any Fabric nodes. Run \
+     ordain doctor to check for other causes; for incorrect identities, see \
+     docs/operating/bft.md#wrong-identities";
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
@@ -52,7 +53,8 @@ struct MigrationArgs {
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
-    /// How long to retry each update while the node cannot accept it yet, and then to wait for its block.
+    /// How long to retry each update while the node is not ready to accept it, and how long to wait for its block
+    /// afterwards.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
     wait_max: Duration,
     #[command(flatten)]

@@ -16,13 +16,13 @@ use super::{MigrationArgs, Step, remaining};
 /// on the connection.
 ///
 /// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
-/// if the connection file refers to one; otherwise pass --msp and --msp-id. Afterwards, ordain config add-consenter
-/// adds nodes.
+/// if the connection file refers to one; otherwise pass --msp and --msp-id. After the migration, add nodes with ordain
+/// config add-consenter.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config migrate-to-raft -c connection.json")]
 pub(in crate::config) struct Args {
-    /// The node's address for other consenters [default: the connection's address].
+    /// Address at which other consenters reach the node [default: the connection's address].
     #[arg(value_name = "HOST:PORT")]
     address: Option<Address>,
     #[command(flatten)]

@@ -24,12 +24,12 @@ use crate::{Failure, admin_tls, output, prompt};
 use node::Node;
 use update::Update;
 
-/// Rotate the keys of nodes: update all their channels, one node at a time.
+/// Rotate node keys by updating all of each node's channels, one node at a time.
 ///
-/// First replace the certificates and keys while the nodes run, for example with ordain crypto renew --new-key. The nodes keep using
-/// the old keys. For each node, the command waits until its channels have a quorum without it, updates their configs, switches the
-/// node to the new TLS keys, and waits until it orders again. Only a new enrolment key on a BFT channel needs a restart, which the
-/// command then asks for.
+/// First replace the certificates and keys while the nodes are running, for example with ordain crypto renew --new-key.
+/// The nodes keep using the old keys. For each node, the command waits until the node's channels have a quorum without
+/// it, updates their configs, switches the node to the new TLS keys, and waits until the node resumes ordering. A
+/// restart is only required for a new enrolment key on a BFT channel; the command then prompts for one.
 ///
 /// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners. The command
 /// connects as the nodes' administrator if the file refers to one; otherwise pass --msp and --msp-id of an orderer
@@ -40,17 +40,17 @@ use update::Update;
   ordain config rotate --dry-run
   ordain config rotate
 
-  One node, where other organisations must sign too:
+  A single node, when other organisations must also sign:
     ordain config rotate orderer0.example.com:7050 -c connection.json --sign-as admin/msp --output updates")]
 pub(super) struct Args {
-    /// Nodes, by their addresses in the connection file [default: all with an admin listener].
+    /// Addresses of the nodes, as listed in the connection file [default: all nodes with an admin listener].
     #[arg(value_name = "HOST:PORT")]
     nodes: Vec<String>,
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
     /// connection file, and the administrators of its organisation and of the nodes if needed].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,
-    /// Write the updates for the next node into this folder for others to sign, and submit nothing.
+    /// Write the updates for the next node to this folder for others to sign, instead of submitting them.
     #[arg(long, value_name = "DIR", help_heading = "Signing")]
     output: Option<PathBuf>,
     /// Show the steps and exit.
@@ -128,8 +128,12 @@ fn require_signatures(is_signed: bool) -> Result<(), Failure> {
     if is_signed {
         return Ok(());
     }
-    Err(Failure::new("signatures are missing, so nothing was submitted")
-        .hint("add them with --sign-as, or write the updates to a folder with --output DIR and let others sign them"))
+    Err(
+        Failure::new("signatures are missing, so nothing was submitted").hint(
+            "add the signatures with --sign-as, or write the updates to a folder with --output DIR and have \
+             others sign them",
+        ),
+    )
 }
 
 impl Rotation {
@@ -183,7 +187,7 @@ impl Rotation {
         }
         if let Some(lag) = longest {
             eprintln!(
-                "the admin listener of {silent} does not respond: waiting {lag:?} for the channels to \
+                "the admin listener of {silent} is not responding; waiting {lag:?} for the channels to \
                  refresh their active members"
             );
             tokio::time::sleep(lag).await;
@@ -217,16 +221,14 @@ impl Rotation {
             if let Some(update) = Update::prepare(self, node, channel).await? {
                 update.submit(node, channel, self.timeout).await?;
                 output::step(format!(
-                    "{address}: the config of {} has its new keys",
+                    "{address}: updated the config of {} with the new keys",
                     channel.keys.name
                 ))?;
             }
         }
         node.switch_keys().await?;
         node.wait_until_back(self.timeout).await?;
-        output::step(format!(
-            "{address}: participates in its channels with the new keys"
-        ))
+        output::step(format!("{address}: active in its channels with the new keys"))
     }
 
     /// Writes the updates for a single node, because each update applies to one config version.
@@ -246,12 +248,14 @@ impl Rotation {
         if is_written {
             eprintln!(
                 "next, for each file in {folder}, have the other signers run: ordain config sign FILE \
-                 --channel NAME. When all files are signed and ordain status shows all nodes ready: ordain \
-                 config submit FILE --channel NAME.\nThen immediately: ordain config rotate {address}. Until \
-                 then, that node may be unable to vote in these channels."
+                 --channel NAME. When all files are signed and ordain status shows that all nodes are ready, \
+                 run: ordain config submit FILE --channel NAME.\nThen immediately run: ordain config rotate \
+                 {address}. Until then, that node may be unable to vote in these channels."
             );
         } else {
-            eprintln!("the configs have the new keys of {address}; next: ordain config rotate {address}");
+            eprintln!(
+                "the configs already contain the new keys of {address}; next: ordain config rotate {address}"
+            );
         }
         Ok(())
     }

@@ -47,13 +47,13 @@ pub(super) fn admins(file: &ConnectionFile, named: &[String]) -> Result<Vec<(Str
         |node: &OrdererAddresses, name: &String| node.address == *name || node.admin.as_ref() == Some(name);
     let mut file = file.clone();
     file.orderers.retain(|node| node.admin.is_some());
-    let hint = "use -c to specify a connection file that has the keys address and admin for each node";
+    let hint = "use -c to specify a connection file that sets address and admin for each node";
     let is_unknown = |name: &&String| !file.orderers.iter().any(|node| is(node, name));
     if let Some(name) = named.iter().find(is_unknown) {
         return Err(Failure::usage(format!("the admin listener of {name} is not known")).hint(hint));
     }
     if file.orderers.is_empty() {
-        return Err(Failure::usage("no node with an admin listener specified").hint(hint));
+        return Err(Failure::usage("no node with an admin listener was specified").hint(hint));
     }
     file.orderers
         .retain(|node| named.is_empty() || named.iter().any(|name| is(node, name)));
@@ -78,9 +78,11 @@ impl Node {
             .await?
         {
             Err(AdminError::Refused { status: 404, .. }) => {
-                let hint =
-                    "upgrade it, or use ordain config rotate-consenter-cert for each channel and restart it";
-                return Err(Failure::new("the node is Fabric's orderer or an older Ordain").hint(hint));
+                let hint = "upgrade the node, or run ordain config rotate-consenter-cert for each channel and then \
+                     restart the node";
+                return Err(
+                    Failure::new("the node runs Fabric's orderer or an older version of Ordain").hint(hint),
+                );
             }
             answer => answer?,
         };
@@ -159,7 +161,7 @@ impl Node {
     /// Activates the new keys. A restart also loads new TLS keys.
     pub(super) async fn switch_keys(&self) -> Result<(), Failure> {
         if self.keys.has_new_enrolment_key {
-            return output::step(format!("{}: restart it now", self.address));
+            return output::step(format!("{}: restart the node now", self.address));
         }
         match self.keys.tls.as_ref().filter(|_| self.keys.has_new_tls_key) {
             Some(tls) => Ok(self.admin.switch_tls_keys(tls).await?),
@@ -176,7 +178,7 @@ impl Node {
             }
             if let Some(channel) = self.outdated().find(|channel| !is_up_to_date(&keys, channel)) {
                 return Err(format!(
-                    "{}: the node lacks the block with the new config",
+                    "{}: the node has not yet received the block with the new config",
                     channel.id
                 ));
             }

@@ -82,10 +82,13 @@ impl Update {
             kinds.join(", ")
         )];
         if channel.needs_node() {
-            parts.push("with so few consenters, the channel stalls until the node is back".to_owned());
+            parts.push(
+                "the channel has too few consenters to keep a quorum, and will stall until the node is back"
+                    .to_owned(),
+            );
         }
         let missing = self.missing_signers.as_ref();
-        parts.extend(missing.map(|signers| format!("lacks signatures of {signers}")));
+        parts.extend(missing.map(|signers| format!("missing signatures from {signers}")));
         parts.join("; ")
     }
 
