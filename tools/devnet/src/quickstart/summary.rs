@@ -222,7 +222,7 @@ fn describe_failover(
     let (resent, open) = (HumanCount(load.report.resent), HumanCount(load.report.unanswered));
     writeln!(
         f,
-        "{name} was ready again after {back}, and had caught up when the load test finished ({healed}). Of the \
+        "{name} was ready again after {back}, and had caught up when the test finished ({healed}). Of the \
          envelopes\nin flight when it died, {open} were in blocks, and {resent} were lost and sent again.\n"
     )
 }
