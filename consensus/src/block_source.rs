@@ -67,9 +67,9 @@ impl Fork {
         let Self { number, source, .. } = self;
         let (own, other) = (hex::encode(self.own), hex::encode(self.other));
         let reason = format!(
-            "the channel has two histories, both signed: block {number} has hash {own} here and {other} at \
-             {source}; next: choose the history to keep, and reset the nodes that have the other one \
-             (docs/operating/recover.md)"
+            "the channel has two histories (a fork), both validly signed: block {number} has hash {own} on \
+             this node and {other} on {source}; next: choose the history to keep, and reset the nodes that \
+             have the other history (docs/operating/recover.md)"
         );
         WriteError { number: next, reason }
     }

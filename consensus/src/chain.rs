@@ -184,7 +184,7 @@ pub enum ChainFailure {
     #[error("{0}")]
     Write(#[from] crate::support::WriteError),
     /// The consenter's log could not be written; nothing that depends on it was sent.
-    #[error("the log cannot be written: {reason}")]
+    #[error("cannot write to the log: {reason}")]
     Log { reason: String },
     /// The consenter has violated an invariant: a bug.
     #[error("consensus invariant violated: {reason}")]

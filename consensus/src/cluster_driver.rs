@@ -217,7 +217,7 @@ fn save_pending(driver: &mut impl ClusterDriver, ended: &Ended) -> Option<LogWri
             Ended::OtherType => (OTHER_TYPE, "with the new consensus type"),
         };
         driver.log_saved(count, when);
-        let reason = format!("{why}; the node keeps it and orders it {when}");
+        let reason = format!("{why}; the envelope was saved and will be ordered {when}");
         let outcome = Err(TicketError::Unknown { reason });
         driver.io().backlog.open.resolve_all(&outcome);
     }

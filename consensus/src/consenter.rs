@@ -78,7 +78,7 @@ pub struct RemovedChain {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HandleChainError {
     /// The last block was created by another consensus type.
-    #[error("the last block carries {bytes} bytes of metadata that a {consenter} chain does not write")]
+    #[error("the last block contains {bytes} bytes of metadata that were not written by a {consenter} chain")]
     ForeignMetadata { consenter: &'static str, bytes: usize },
     /// This node is not a member of the channel.
     #[error("this node is not a consenter of the channel")]
@@ -143,7 +143,7 @@ pub enum MetadataError {
     #[error("consensus metadata of type {kind} must be empty, got {bytes} bytes")]
     NotEmpty { kind: String, bytes: usize },
     /// The current consensus type does not allow a type change.
-    #[error("consensus type may not change from {old} to {new}")]
+    #[error("cannot change consensus type from {old} to {new}")]
     TypeChange { old: String, new: String },
     /// The consensus type rejects the settings.
     #[error("{reason}")]

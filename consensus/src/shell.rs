@@ -265,7 +265,10 @@ async fn supervise<P: Protocol>(shared: Arc<SharedState<P>>, driver: JoinHandle<
 /// Opens a core. A panic fails only this chain, not the process.
 pub(crate) fn open_core<T>(protocol: &str, open: impl FnOnce() -> T) -> Result<T, HandleChainError> {
     catch_unwind(AssertUnwindSafe(open)).map_err(|panic| HandleChainError::Unusable {
-        reason: format!("cannot continue with the {protocol} log: {}", panic_text(&*panic)),
+        reason: format!(
+            "cannot restore state from the {protocol} log: {}",
+            panic_text(&*panic)
+        ),
     })
 }
 

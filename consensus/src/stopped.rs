@@ -33,7 +33,7 @@ pub trait StoppedLog {
 pub enum RepairError {
     #[error("the node has no {name}")]
     NoLog { name: &'static str },
-    #[error("the {name} cannot be opened: {source}")]
+    #[error("cannot open the {name}: {source}")]
     Open { name: &'static str, source: LogError },
     #[error("this node is not a consenter")]
     NotMember,
@@ -107,8 +107,8 @@ mod tests {
 
         let broken = StoppedWal::new(Some(Err(LogError::failed("wal", "denied"))));
         let (bft, raft) = (StoppedBft(Arc::clone(&broken)), StoppedRaft(broken));
-        assert_eq!(error(&bft), "the log cannot be opened: wal: denied");
+        assert_eq!(error(&bft), "cannot open the log: wal: denied");
         assert_eq!(bft.accept_copy().unwrap_err().to_string(), error(&bft));
-        assert_eq!(error(&raft), "the raft log cannot be opened: wal: denied");
+        assert_eq!(error(&raft), "cannot open the raft log: wal: denied");
     }
 }

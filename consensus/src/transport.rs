@@ -118,7 +118,7 @@ pub enum SendError {
     #[error("consenter {0} is not a peer")]
     UnknownPeer(ConsenterId),
     /// The peer receives messages more slowly than they are queued.
-    #[error("the queue to consenter {0} is full")]
+    #[error("the send queue for consenter {0} is full")]
     Full(ConsenterId),
     /// There is currently no connection to the peer.
     #[error("consenter {0} is not connected")]

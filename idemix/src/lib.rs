@@ -30,18 +30,18 @@ pub use pseudonym::Pseudonym;
 /// The reason why a key, credential, proof or signature is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("it cannot be decoded: {0}")]
+    #[error("cannot decode the data: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("a point or scalar is missing or has the wrong length")]
     Incomplete,
-    #[error("its attributes must be OU, Role, EnrollmentID and RevocationHandle")]
+    #[error("the attribute names must be OU, Role, EnrollmentID and RevocationHandle")]
     AttributeNames,
-    #[error("the credential was issued for another OU, role or enrolment ID")]
+    #[error("the credential was issued for a different OU, role or enrolment ID")]
     AttributeValues,
-    #[error("only the revocation algorithm 0 (none) is supported")]
+    #[error("only revocation algorithm 0 (none) is supported")]
     Revocation,
     #[error("the credential is not signed by the issuer")]
     Issuer,
-    #[error("its zero-knowledge proof does not verify on the curve FP256BN")]
+    #[error("zero-knowledge proof verification failed on curve FP256BN")]
     Challenge,
 }

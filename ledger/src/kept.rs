@@ -61,7 +61,7 @@ pub(crate) fn read(folder: &dyn Directory, block: BlockNumber) -> Result<SealedB
 pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<()> {
     let number = block.number();
     let head = Head::of(number, Height(number.0), block.bytes());
-    let head = head.ok_or_else(|| io::Error::other("the block is too long"))?;
+    let head = head.ok_or_else(|| io::Error::other("the block is too large"))?;
     replace(
         folder,
         UNFINISHED,

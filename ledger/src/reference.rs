@@ -46,13 +46,13 @@ pub enum RecordProblem {
     #[error("cannot decode the record")]
     Malformed,
     /// The record extends past the end of a file that is not the last one.
-    #[error("the file ends inside the record")]
+    #[error("the record is truncated")]
     Short,
     #[error("the record contains a different block")]
     WrongNumber,
-    #[error("previous hash is not the header hash of the block before it")]
+    #[error("previous hash does not match the header hash of the preceding block")]
     BrokenLink,
-    #[error("data hash does not match the entries")]
+    #[error("data hash does not match the block data")]
     DataHash,
 }
 

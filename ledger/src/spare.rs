@@ -33,7 +33,7 @@ pub(crate) fn read_block(folder: &dyn Directory, number: BlockNumber) -> Option<
 pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<()> {
     let number = block.number();
     let head = Head::of(number, Height(number.0), block.bytes());
-    let head = head.ok_or_else(|| io::Error::other("the block is too long"))?;
+    let head = head.ok_or_else(|| io::Error::other("the block is too large"))?;
     clear(folder, UNFINISHED);
     let file = folder.create(UNFINISHED)?;
     file.write_at(0, &[&head.encode(), block.bytes()])?;

@@ -36,11 +36,11 @@ pub const TESTS: [DiskTest; 11] = [
         rename_replaces_existing_file,
     ),
     (
-        "a removed file is read through open handles",
+        "a removed file remains readable through open handles",
         a_removed_file_stays_readable,
     ),
     ("folders nest and can be removed when empty", folders_nest),
-    ("a lock has one holder", a_lock_has_one_holder),
+    ("a lock is exclusive", a_lock_has_one_holder),
     ("a chain is read back after a restart", a_chain_survives_a_restart),
     (
         "a removed channel can be recreated",
@@ -61,7 +61,10 @@ fn content(file: &dyn File) -> Vec<u8> {
     let len = file.len().expect("length");
     let mut bytes = vec![0; usize::try_from(len).expect("small file")];
     let count = file.read_at(0, &mut bytes).expect("read");
-    assert_eq!(count as u64, len, "a short read inside the file");
+    assert_eq!(
+        count as u64, len,
+        "unexpected short read before the end of the file"
+    );
     bytes
 }
 
@@ -193,7 +196,7 @@ fn factory(disk: &Arc<dyn Directory>) -> LedgerFactory {
 }
 
 fn channel(name: &str) -> ChannelId {
-    ChannelId::parse(name).expect("a channel name")
+    ChannelId::parse(name).expect("valid channel name")
 }
 
 fn fill(store: &mut BlockStore, blocks: &[SealedBlock]) {
@@ -222,7 +225,7 @@ fn a_chain_survives_a_restart(disk: &Arc<dyn Directory>) {
     assert_eq!(read(&store), blocks);
     let files = disk.folder("chains").and_then(|chains| chains.folder("one"));
     let files = files.and_then(|folder| folder.list()).expect("list");
-    assert!(files.len() > 5, "the segment files did not roll");
+    assert!(files.len() > 5, "the segment files did not roll over");
 }
 
 fn removed_channel_can_be_recreated(disk: &Arc<dyn Directory>) {
@@ -231,7 +234,10 @@ fn removed_channel_can_be_recreated(disk: &Arc<dyn Directory>) {
     let mut store = factory.open_channel(&name).expect("open");
     fill(&mut store, &chain(20));
     let reader = store.reader();
-    assert!(factory.remove(&name).is_err(), "removed while open");
+    assert!(
+        factory.remove(&name).is_err(),
+        "a channel was removed while it was open"
+    );
     drop(store);
     factory.remove(&name).expect("remove");
     assert!(

@@ -28,29 +28,30 @@ const USAGE: u8 = 1;
 const NODE_FAILURE: u8 = 2;
 
 const TEACHING: &str = "\
-Try it, without any file:
+Get started without a config file:
   orderer quickstart
 
 Run a node:
   orderer --config /etc/my-node/orderer.yaml
 
 Without --config, the node reads orderer.yaml from $FABRIC_CFG_PATH, the current folder, or /etc/hyperledger/fabric, in
-that order. The file has the keys of Hyperledger Fabric's orderer.yaml. Environment variables override them:
-General.ListenPort is ORDERER_GENERAL_LISTENPORT. At startup the log lists all effective settings.
+that order. The file uses the same keys as Hyperledger Fabric's orderer.yaml. Environment variables override them:
+ORDERER_GENERAL_LISTENPORT overrides General.ListenPort. All effective settings are logged at startup.
 
 Use ordain or osnadmin to join, list and remove channels through the admin listener (Admin.ListenAddress):
   ordain channel join --admin 127.0.0.1:9443 --block genesis.block --ca ... --client-cert ... --client-key ...
 
-Help and examples for a command: orderer COMMAND --help
+Show help and examples for a command: orderer COMMAND --help
 
-The log goes to standard error. FABRIC_LOGGING_SPEC sets levels, FABRIC_LOGGING_FORMAT the format:
+Logs are written to standard error. FABRIC_LOGGING_SPEC sets the log levels, and FABRIC_LOGGING_FORMAT sets the format:
   FABRIC_LOGGING_SPEC=info:orderer.common.broadcast=debug FABRIC_LOGGING_FORMAT=json orderer";
 
 /// An ordering service node: accepts envelopes, agrees on their order with the other orderers, and serves blocks.
 #[derive(Debug, Parser)]
 #[command(name = "orderer", version, after_help = TEACHING)]
 struct CommandLine {
-    /// The node's orderer.yaml [default: the one in `FABRIC_CFG_PATH`, the current folder, or /etc/hyperledger/fabric]
+    /// Path to the node's orderer.yaml [default: search `FABRIC_CFG_PATH`, the current folder, then
+    /// /etc/hyperledger/fabric]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(subcommand)]
@@ -58,24 +59,23 @@ struct CommandLine {
 }
 
 const TEACHING_START: &str = "\
-Reads orderer.yaml, opens the channels in the data folder, and serves them until SIGTERM. Then it accepts no more
-envelopes, orders those that it has accepted, and transfers leadership. A second SIGTERM stops it immediately. SIGUSR1
-writes a report of its threads and channels to the log.
+Reads orderer.yaml, opens the channels in the data folder, and serves them until SIGTERM. The node then stops
+accepting envelopes, orders the pending envelopes, and transfers leadership. A second SIGTERM stops the node
+immediately. SIGUSR1 logs a report on its threads and channels.
 
 Examples:
   FABRIC_CFG_PATH=/etc/my-node orderer start
-  ORDERER_GENERAL_LISTENPORT=7050 orderer start        set any key of orderer.yaml like this
-  FABRIC_LOGGING_SPEC=debug orderer start              log more
+  ORDERER_GENERAL_LISTENPORT=7050 orderer start        override a key of orderer.yaml
+  FABRIC_LOGGING_SPEC=debug orderer start              enable debug logging
 
-The node is ready when the log says `Beginning to serve requests`. No orderer.yaml yet? orderer quickstart creates
-one.
+The node is ready when it logs `Beginning to serve requests`. To generate an orderer.yaml, run orderer quickstart.
 
-Exit status: 0 after SIGTERM; 1 invalid command line or settings, or a listener cannot start; 2 wrong identity, data
+Exit status: 0 after SIGTERM; 1 invalid command line or settings, or a listener cannot start; 2 invalid identity, data
 folder, logging spec or logging format; 143 after a second SIGTERM.";
 
 const TEACHING_CONFIG: &str = "\
 Examples:
-  orderer config check                            check the file that a start would use
+  orderer config check                            check the file that orderer start would use
   FABRIC_CFG_PATH=/etc/my-node orderer config check --json";
 
 const TEACHING_VERSION: &str = "\
@@ -96,7 +96,7 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a node (also when no command is given)
+    /// Run a node (the default command)
     #[command(after_help = TEACHING_START)]
     Start(Start),
     /// Check the configuration
@@ -104,14 +104,14 @@ enum Command {
     Config(config_check::Command),
     /// Diagnose this node and suggest fixes
     Doctor(doctor::Arguments),
-    /// Print version, commit and platform
+    /// Print the version, commit and platform
     #[command(after_help = TEACHING_VERSION)]
     Version {
-        /// Print the output as one JSON object
+        /// Print the output as a single JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Start a complete local network for experiments
+    /// Start a complete local network for testing
     Quickstart(quickstart::Arguments),
     Ledger(ledger::Arguments),
     /// Print a completion script for a shell
@@ -164,7 +164,7 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
             return Err(Failure::new(
                 "quickstart does not accept --config, because it generates its own settings",
             )
-            .hint("choose its folder with --dir"));
+            .hint("use --dir to choose the quickstart folder"));
         }
         Command::Quickstart(arguments) => return Ok(quickstart::run(&arguments)),
         Command::Ledger(arguments) => return ledger::run(&arguments),

@@ -130,8 +130,8 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
             Ok(None) => {
                 tracing::warn!(
                     channel = %support.channel_id(),
-                    "Block [{number}] is pruned and not archived: an envelope in it or in an earlier block may be ordered again \
-                     if a client resends it"
+                    "Block [{number}] was pruned and is not archived: envelopes in this or earlier blocks \
+                     may be ordered again if a client resubmits them"
                 );
                 break;
             }
@@ -174,7 +174,8 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request>
             Err(reason) => {
                 tracing::warn!(
                     channel = %support.channel_id(),
-                    "Gave up on {} accepted envelopes that may be in a block that this node cannot search: {reason}",
+                    "Abandoned {} accepted envelopes because this node cannot check whether they were \
+                     already ordered: {reason}",
                     waiting.len()
                 );
                 return Vec::new();
@@ -194,7 +195,7 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request>
 /// Why a BFT chain cannot use the ledger, the current config or the log.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpenError {
-    #[error("its consensus type is {0}")]
+    #[error("the channel's consensus type is {0}")]
     OtherType(String),
     #[error("the ledger is empty")]
     EmptyLedger,

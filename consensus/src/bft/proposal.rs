@@ -62,7 +62,7 @@ pub struct CheckedProposal {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadProposal {
     /// A part is missing or not canonically encoded.
-    #[error("its {part} cannot be read")]
+    #[error("cannot decode the proposal's {part}")]
     Unreadable { part: &'static str },
     #[error("proposal is for block {found}, expected {expected}")]
     Number {
@@ -89,21 +89,21 @@ pub enum BadProposal {
     /// The last config index or another metadata slot differs from the expected value.
     #[error("block metadata does not match the expected metadata of the next block")]
     BlockMetadata,
-    #[error("request {index} has no readable identity")]
+    #[error("cannot decode the identity of request {index}")]
     Request {
         /// Zero-based.
         index: usize,
     },
-    #[error("request {request} appears twice")]
+    #[error("proposal contains duplicate request {request}")]
     Twice { request: RequestInfo },
     #[error("config request {index} is not the only request in the block")]
     ConfigAmongOthers {
         /// Zero-based.
         index: usize,
     },
-    #[error("proposal has {found} requests, at most {max} are allowed")]
+    #[error("proposal has {found} requests, which exceeds the limit of {max}")]
     Count { found: usize, max: usize },
-    #[error("requests have {found} bytes in total, at most {max} are allowed")]
+    #[error("total request size of {found} bytes exceeds the limit of {max}")]
     Bytes { found: usize, max: usize },
 }
 

@@ -29,7 +29,7 @@ pub enum BftMetadataError {
     #[error("two consenters in the Orderers config value have id {id}")]
     SharedId { id: u32 },
     /// A node cannot start with consenter id 0.
-    #[error("consenter {address} has id 0, but ids begin at 1")]
+    #[error("consenter {address} has id 0, but ids must start at 1")]
     NoId {
         /// `host:port`.
         address: String,
@@ -49,7 +49,7 @@ pub enum BftMetadataError {
     )]
     BlockValidation { consenters: usize },
     /// Leader rotation is enabled, which Fabric does not support.
-    #[error("BFT option LeaderRotation must not be on")]
+    #[error("BFT option LeaderRotation is not supported and must be disabled")]
     Rotation,
 }
 

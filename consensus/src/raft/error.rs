@@ -10,7 +10,7 @@ use crate::wal::LogError;
 /// Why a Raft chain cannot use its config, ledger or log.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    #[error("its consensus type is {0}")]
+    #[error("the channel's consensus type is {0}")]
     OtherType(String),
     #[error(transparent)]
     Config(#[from] Box<BundleError>),
@@ -19,7 +19,7 @@ pub enum StateError {
     /// The Raft library rejects the configured options.
     #[error(transparent)]
     Options(#[from] raft::Error),
-    #[error("the config has {consenters} consenters, but the blocks have ids for {ids}")]
+    #[error("the config has {consenters} consenters, but the block metadata has {ids} consenter ids")]
     IdCount { consenters: usize, ids: usize },
     #[error(transparent)]
     Read(#[from] BlockReadError),

@@ -68,8 +68,8 @@ impl StoppedLog for StoppedRaft {
         ) {
             (Some(reason), _, _) => LogCheck::Loss(reason),
             (None, Some(identity), Some(own)) if identity.id != own.id => LogCheck::Note(format!(
-                "the raft log belongs to member {}, but this node is member {} in the newest config: it will \
-                 start a new log",
+                "the raft log belongs to member {}, but this node is member {} in the latest config: the \
+                 node will start a new log",
                 identity.id, own.id
             )),
             _ => LogCheck::Good,
@@ -97,12 +97,12 @@ fn without_log(end: &LedgerEnd<'_>) -> LogCheck {
         return LogCheck::Good;
     }
     let then = if end.members.len() == 1 {
-        "it is the only consenter, so it orders nothing until an operator confirms that its blocks are the newest"
+        "as the only consenter, it will not order transactions until an operator confirms that its ledger is up to date"
     } else {
-        "it does not vote until it has the leader's log"
+        "it will not vote until it has replicated the leader's log"
     };
     LogCheck::Note(format!(
-        "this node is a consenter without a raft log of the channel: {then}"
+        "this node is a consenter but has no raft log for the channel: {then}"
     ))
 }
 

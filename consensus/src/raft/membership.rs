@@ -34,7 +34,7 @@ pub enum MemberChange {
 pub enum MembershipError {
     /// More than one member changes.
     #[error(
-        "more than one consenter changes: {} added, {} removed; change one at a time",
+        "update changes more than one consenter: {} added, {} removed; change one at a time",
         list(added),
         list(removed)
     )]

@@ -58,9 +58,9 @@ impl Notices {
             Notice::VoteRefused(from) => emit!(
                 warn,
                 self,
-                "Rejected a vote request from consenter {}: this member has no log and may have forgotten an \
-                 earlier vote. Start the consenters that are down; once there is a leader, remove this \
-                 member from the channel and add it again",
+                "Rejected a vote request from consenter {}: this member has no log and may have lost the \
+                 record of an earlier vote. Start the consenters that are down; once there is a leader, \
+                 remove this member from the channel and add it again",
                 from.0
             ),
             Notice::VotesFrom { from: 0 } => emit!(
@@ -111,14 +111,14 @@ impl Notices {
                 emit!(
                     warn,
                     self,
-                    "Gave up on {count} accepted envelopes that were not found in any block: {reason}"
+                    "Abandoned {count} accepted envelopes that were not found in any block: {reason}"
                 );
             }
             Notice::TakenUp { waiting } => {
                 emit!(
                     info,
                     self,
-                    "Resuming with {waiting} envelopes that were accepted before the last stop"
+                    "Resuming with {waiting} envelopes that were accepted before the last shutdown"
                 );
             }
             Notice::TransferringLeadership { to } => {
@@ -144,7 +144,7 @@ impl Notices {
         emit!(
             warn,
             self,
-            "{waiting} accepted envelopes are not in a block yet: the node keeps them and orders them {when}"
+            "{waiting} accepted envelopes are not in a block yet: they were saved and will be ordered {when}"
         );
     }
 
@@ -193,11 +193,7 @@ impl Notices {
     }
 
     fn unusable_config(&self, BlockNumber(block): BlockNumber, reason: &str) {
-        emit!(
-            warn,
-            self,
-            "The config in block [{block}] is not usable: {reason}"
-        );
+        emit!(warn, self, "Cannot use the config in block [{block}]: {reason}");
     }
 
     pub(super) fn tick_overridden(&self, interval: Duration) {

@@ -23,7 +23,7 @@ pub struct RaftValidator;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RaftMetadataError {
     /// The metadata is empty. A channel without consenters cannot order.
-    #[error("etcdraft metadata is empty: without consenters the channel would stop")]
+    #[error("etcdraft metadata is empty: a channel requires at least one consenter")]
     Empty,
     /// Invalid options or consenters.
     #[error(transparent)]

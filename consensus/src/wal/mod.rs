@@ -93,14 +93,14 @@ pub enum LogError {
     /// Nothing was written. Safe to retry.
     #[error("{}: {source}", path.display())]
     DiskFull { path: PathBuf, source: Cause },
-    #[error("{}: another process has it open", path.display())]
+    #[error("{}: in use by another process", path.display())]
     InUse { path: PathBuf },
     /// A retry cannot succeed.
     #[error("{}: {source}", path.display())]
     Corrupt { path: PathBuf, source: Cause },
     #[error("{}: {source}", path.display())]
     Failed { path: PathBuf, source: Cause },
-    #[error("the thread that writes the raft logs has stopped")]
+    #[error("the raft log writer thread has stopped")]
     WriterStopped,
 }
 

@@ -76,7 +76,7 @@ impl LogWriter {
         let thread = supervisor::Task::scoped("raft-log");
         if let Err(error) = thread.spawn_thread(move || run(&*log, &receiver)) {
             // The receiver is dropped, so every write fails.
-            tracing::error!(%error, "cannot start the thread that writes the raft logs");
+            tracing::error!(%error, "cannot start the raft log writer thread");
         }
         Self { jobs }
     }
@@ -181,7 +181,7 @@ fn report_disk_full(jobs: &[Job], error: &LogError) {
     let unaware = jobs.iter().filter(|job| job.progress.borrow().error.is_none());
     let unaware: Vec<_> = unaware.collect();
     if !unaware.is_empty() {
-        tracing::warn!(%error, "the disk of the raft logs is full, waiting for space");
+        tracing::warn!(%error, "the raft log disk is full, waiting for free space");
     }
     for job in unaware {
         report(&job.progress, Err(error.clone()));

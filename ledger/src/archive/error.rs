@@ -22,7 +22,7 @@ pub enum ArchiveError {
         name: String,
         source: io::Error,
     },
-    #[error("{name} in the archive is damaged: {source}")]
+    #[error("{name} in the archive is corrupt: {source}")]
     Damaged { name: String, source: Corruption },
     #[error(transparent)]
     Audit(#[from] AuditError),
@@ -31,7 +31,7 @@ pub enum ArchiveError {
     /// An error of the ledger.
     #[error(transparent)]
     Read(#[from] ReadError),
-    #[error("block {0} cannot be decoded")]
+    #[error("cannot decode block {0}")]
     NoBlock(BlockNumber),
     #[error("block {0} received from another orderer does not belong to this node's chain")]
     OtherChain(BlockNumber),
@@ -53,15 +53,15 @@ impl ArchiveError {
 pub enum Corruption {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    #[error("it has unsupported version {0}")]
+    #[error("unsupported format version {0}")]
     Version(u32),
-    #[error("its block range does not match its name")]
+    #[error("the block range does not match the object name")]
     OtherBlocks,
-    #[error("the part at byte {0} does not match its checksum")]
+    #[error("checksum mismatch in the part at byte {0}")]
     Checksum(u64),
-    #[error("the chain breaks at block {0}")]
+    #[error("the hash chain is broken at block {0}")]
     BrokenChain(BlockNumber),
-    #[error("its data object is missing")]
+    #[error("the data object is missing")]
     NoObject,
 }
 
@@ -69,8 +69,8 @@ pub enum Corruption {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuditError {
     #[error(
-        "the archive at {location} is empty or is a different archive: it lacks {marker}, which this node \
-         wrote to its archive at {expected}"
+        "the archive at {location} is empty or is a different archive: it does not contain {marker}, which \
+         this node wrote to its archive at {expected}"
     )]
     OtherArchive {
         location: String,
@@ -81,9 +81,11 @@ pub enum AuditError {
         "the archive at {location} is empty or is a different archive: it has none of the pruned {missing}"
     )]
     NothingToAdopt { location: String, missing: BlockRanges },
-    #[error("no archive is set, but this node pruned blocks into the archive at {expected}")]
+    #[error(
+        "no archive is configured, but this node previously moved pruned blocks to the archive at {expected}"
+    )]
     NotSet { expected: String },
-    #[error("the archive lacks the pruned {missing}: {reason}")]
+    #[error("the archive is missing the pruned {missing}: {reason}")]
     Incomplete { missing: BlockRanges, reason: String },
     #[error("cannot read {file}, which identifies the archive: {reason}")]
     Record { file: PathBuf, reason: String },

@@ -139,7 +139,7 @@ pub enum FolderFault {
     )]
     Foreign { file: PathBuf },
     /// The folder contains segment files of an unknown version.
-    #[error("{file} was written in a format this version does not read, nothing was changed")]
+    #[error("{file} has a format that this version does not support; nothing was changed")]
     OtherVersion { file: PathBuf },
     /// The folder cannot be read.
     #[error("cannot list {folder}: {source}")]

@@ -55,7 +55,7 @@ pub(crate) struct Head {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordFault {
     /// The file ends inside the record.
-    #[error("the file ends inside the record")]
+    #[error("the record is truncated")]
     Short,
     /// Version byte or checksum of the head are wrong.
     #[error("the record header is corrupt")]
@@ -73,7 +73,7 @@ pub enum RecordFault {
     #[error("I/O error while reading the record")]
     Unreadable,
     /// The block does not link to its predecessor.
-    #[error("its previous hash is not the hash of the block before it")]
+    #[error("previous hash does not match the hash of the preceding block")]
     BrokenLink,
 }
 

@@ -30,7 +30,7 @@ const EIO: i32 = 5;
 
 /// A record that was durable and cannot be read any more.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("block {block} is damaged in {} at byte {offset}: {fault}", .file.display())]
+#[error("block {block} is corrupt in {} at byte {offset}: {fault}", .file.display())]
 pub struct Damage {
     /// The segment file.
     pub file: PathBuf,

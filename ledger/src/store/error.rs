@@ -37,7 +37,7 @@ pub enum AppendError {
     #[error("block {got} is out of order, expected block {expected}")]
     NotNext { expected: BlockNumber, got: BlockNumber },
     /// Its previous hash is not the header hash of the block before it. Nothing was written.
-    #[error("previous hash of block {number} is not the header hash of the block before it")]
+    #[error("previous hash of block {number} does not match the header hash of the preceding block")]
     BrokenLink { number: BlockNumber },
     /// The block exceeds the maximum record size. Nothing was written.
     #[error("block {number} is {bytes} bytes, which exceeds the limit of {bytes_max}")]
@@ -77,7 +77,7 @@ pub enum WriteError {
         source: io::Error,
     },
     /// An earlier write failed, so all further writes are rejected.
-    #[error("channel accepts no more blocks because {reason}")]
+    #[error("channel no longer accepts blocks because {reason}")]
     Poisoned {
         /// The earlier error.
         reason: String,

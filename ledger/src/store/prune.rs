@@ -22,9 +22,9 @@ pub enum PruneError {
     /// A block that must be kept, or that identifies the blocks to keep, cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    #[error("block {0} has no readable last config index")]
+    #[error("cannot read the last config index of block {0}")]
     NoLastConfig(BlockNumber),
-    #[error("cannot write the blocks to keep: {0}")]
+    #[error("cannot write the retained blocks: {0}")]
     Disk(#[from] io::Error),
 }
 

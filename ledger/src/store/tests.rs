@@ -252,7 +252,7 @@ fn damaged_last_block_is_detected_through_index() {
     let (file, offset) = location_of(&store, 4);
     drop(store);
     disk.flip_bit(&file, offset + 40, 0).unwrap();
-    let expected = format!("block 4 is damaged in {} at byte {offset}: ", file.display());
+    let expected = format!("block 4 is corrupt in {} at byte {offset}: ", file.display());
     for start in 0..3 {
         let error = try_open(&disk, &index).unwrap_err();
         assert!(error.to_string().starts_with(&expected), "start {start}: {error}");
@@ -371,7 +371,7 @@ fn damaged_record_affects_only_its_own_block() {
                 continue;
             }
             let text = format!(
-                "block {damaged} is damaged in {} at byte {offset}",
+                "block {damaged} is corrupt in {} at byte {offset}",
                 file.display()
             );
             let error = read.unwrap_err().to_string();

@@ -105,7 +105,7 @@ impl RequestTrace {
             shared.queued_bytes.fetch_sub(size, Ordering::Relaxed);
             shared
                 .losses
-                .lost("requests arrive faster than they can be written");
+                .lost("requests are arriving faster than they can be written");
         }
     }
 }
@@ -118,7 +118,7 @@ impl LossLog {
     fn lost_for(&self, kind: &'static str, reason: &str) {
         if let Some(suppressed) = self.kinds.admit(kind, Instant::now()) {
             let (folder, more) = (self.folder.display(), suppressed_note(suppressed));
-            tracing::warn!(target: LOGGER, "a request was not saved in {folder}: {reason}{more}");
+            tracing::warn!(target: LOGGER, "cannot save a request to {folder}: {reason}{more}");
         }
     }
 }

@@ -58,7 +58,7 @@ pub(super) enum DialError {
         expected: TlsKey,
         presented: String,
     },
-    #[error("TLS with {target} failed: {source}; it presented {presented}")]
+    #[error("TLS handshake with {target} failed: {source}; the peer presented {presented}")]
     Tls {
         target: Target,
         presented: String,

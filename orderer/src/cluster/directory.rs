@@ -23,13 +23,13 @@ pub(super) enum AuthError {
     Decode(#[from] prost::DecodeError),
     #[error("the first message is not a NodeAuthRequest")]
     NoRequest,
-    #[error("this node does not order the channel")]
+    #[error("this node is not a consenter of the channel")]
     UnknownChannel,
     #[error("the channel does not use BFT")]
     NotBft,
     #[error("the request is addressed to consenter {to}, but this node is consenter {own}")]
     OtherCallee { to: ConsenterId, own: ConsenterId },
-    #[error("the channel has no other consenter {0}")]
+    #[error("consenter {0} is not a peer of this node in the channel")]
     UnknownCaller(ConsenterId),
     #[error("the request from consenter {0} is bound to a different TLS session")]
     OtherSession(ConsenterId),

@@ -254,7 +254,7 @@ impl LinkTask {
     }
 
     fn log_reconnected(&self, after: Duration) {
-        let text = format!("Connected to {} again", self.shared.target);
+        let text = format!("Reconnected to {}", self.shared.target);
         let (messages, now) = (&self.shared.messages, std::time::Instant::now());
         if messages.admit_within(QUIET_TIME, text.clone(), now).is_some() {
             tracing::info!(target: LOGGER, "{text}, after {after:.1?}");
@@ -295,7 +295,7 @@ impl LinkTask {
         self.lanes.retain(|lane| !lane.is_closed());
         self.lanes.iter().for_each(|lane| lane.ended(false));
         if began.elapsed() >= QUIET_TIME {
-            tracing::debug!(target: LOGGER, "Connection to {} ended: {reason}", self.shared.target);
+            tracing::debug!(target: LOGGER, "Connection to {} closed: {reason}", self.shared.target);
             return;
         }
         // A peer that rejects this node's certificate disconnects only after the handshake. Back off to avoid a tight
@@ -355,7 +355,7 @@ impl LinkTask {
         // The connection should report its own error shortly.
         match tokio::time::timeout(CLOSE_REASON_TIMEOUT, connection.as_mut()).await {
             Ok(ended @ Err(_)) => closed(ended),
-            _ => "the connection accepts no more streams".to_owned(),
+            _ => "the connection no longer accepts new streams".to_owned(),
         }
     }
 }

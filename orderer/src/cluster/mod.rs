@@ -108,8 +108,9 @@ pub const NEXT: &str = "; next: ";
 pub fn key_mismatch_advice(address: &str, members: usize) -> String {
     if members == 1 {
         return String::from(
-            "restore the node's old certificate and key and restart it, since no other node can order a \
-             config update. Then install the new files while it is running, and run ordain config rotate",
+            "restore the node's old certificate and key and restart the node, since no other node can order \
+             a config update. Then install the new files while the node is running, and run ordain config \
+             rotate",
         );
     }
     format!(

@@ -60,7 +60,7 @@ impl Refusal {
     pub(super) fn stale(from: u64, channel: &str) -> Self {
         let text = format!("stream {from} is stale");
         Self {
-            detail: format!(": the channel config no longer has consenter {from} with this enrolment key"),
+            detail: format!(": the channel config no longer lists consenter {from} with this enrolment key"),
             channel: shortened(channel),
             ..Self::new(RefusalReason::NotAuthorized, Status::permission_denied(text))
         }

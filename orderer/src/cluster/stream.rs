@@ -66,7 +66,10 @@ pub(super) async fn serve(
             }
             CloseReason::Stalled => {
                 link.counters.count_stalled();
-                format!("the peer read nothing for {:?}", link.settings.rpc_timeout)
+                format!(
+                    "the peer has not read any data for {:?}",
+                    link.settings.rpc_timeout
+                )
             }
         };
         lane.ended(true);
@@ -196,7 +199,9 @@ async fn read_answer(response: ResponseFuture) -> Result<Status, h2::Error> {
     }
     let trailers = body.trailers().await?;
     Ok(trailers.as_ref().and_then(status_in).unwrap_or_else(|| {
-        Status::unknown(format!("ended without a gRPC status, HTTP status {http_status}"))
+        Status::unknown(format!(
+            "stream ended without a gRPC status (HTTP status {http_status})"
+        ))
     }))
 }
 

@@ -60,7 +60,7 @@ pub(super) fn describe(certificate: &[u8]) -> String {
             parsed.validity().not_after,
             TlsKey(Arc::from(parsed.public_key().raw))
         ),
-        Err(error) => format!("a certificate that cannot be read ({error})"),
+        Err(error) => format!("an unparsable certificate ({error})"),
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) fn describe(certificate: &[u8]) -> String {
 pub(super) fn describe_pem(text: &[u8]) -> String {
     match der_of_pem(text) {
         Ok(certificate) => describe(&certificate),
-        Err(error) => format!("a certificate that cannot be read ({error})"),
+        Err(error) => format!("an unparsable certificate ({error})"),
     }
 }
 

@@ -157,8 +157,8 @@ impl TransferRate {
         let came = received.saturating_sub(self.before);
         if wanted && came < PACE_BYTES_MIN {
             return Err(Status::resource_exhausted(format!(
-                "message of {bytes} bytes arrives too slowly while others wait for memory: {came} bytes within {:?}, \
-                 at least {PACE_BYTES_MIN} are required",
+                "message of {bytes} bytes is arriving too slowly while other requests are waiting for \
+                 memory: received {came} bytes within {:?}, at least {PACE_BYTES_MIN} are required",
                 self.window
             )));
         }

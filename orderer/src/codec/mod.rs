@@ -148,7 +148,7 @@ impl Body for ReplyBody {
         let status = match ready!(self.poll_reply(cx)) {
             Some(Reply::Data(bytes)) => return Poll::Ready(Some(Ok(Frame::data(bytes)))),
             Some(Reply::End(status)) => *status,
-            None => Status::internal("the handler of this stream stopped"),
+            None => Status::internal("the stream handler stopped unexpectedly"),
         };
         self.ended = true;
         self.call.end(status.code());

@@ -97,9 +97,9 @@ impl General {
     pub fn lack_for_cluster(&self) -> Option<&'static str> {
         if self.cluster_server_tls().is_none() {
             return Some(
-                "General.TLS.Enabled is false and there is no cluster listener of its own \
-                 (General.Cluster.ListenAddress, ListenPort, ServerCertificate, ServerPrivateKey): orderers know each \
-                 other by their TLS certificates",
+                "General.TLS.Enabled is false and no separate cluster listener is configured \
+                 (General.Cluster.ListenAddress, ListenPort, ServerCertificate, ServerPrivateKey): orderers \
+                 authenticate each other by their TLS certificates",
             );
         }
         if self.cluster.client.is_none() {

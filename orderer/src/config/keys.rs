@@ -26,7 +26,7 @@ const REMOVED: &[(&str, &str)] = &[
     ),
     (
         "General.SystemChannel",
-        "there is no system channel since v3; delete the key",
+        "the system channel was removed in v3; delete the key",
     ),
 ];
 
@@ -136,8 +136,7 @@ pub const KEYS: &[Key] = &[
         "General.Profile.Enabled",
         Kind::Flag,
         "false",
-        "Go profiling does not apply to this binary; use perf on the process, and the metrics of the \
-         operations listener",
+        "Go profiling does not apply to this binary; use perf or the metrics on the operations listener instead",
     ),
     ignored_beside("General.Profile.Address", Kind::Text, "0.0.0.0:6060"),
     key("General.BCCSP.Default", Kind::Choice(&["SW", "PKCS11"]), "SW"),

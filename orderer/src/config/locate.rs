@@ -41,7 +41,7 @@ pub(super) fn elsewhere(file: &Path, environment: &Environment) -> Option<String
         return None;
     }
     Some(format!(
-        "FABRIC_CFG_PATH is {}, which has no orderer.yaml: {} is used instead",
+        "FABRIC_CFG_PATH is {}, which does not contain orderer.yaml: using {} instead",
         named.display(),
         file.display()
     ))

@@ -72,7 +72,7 @@ pub(crate) async fn gap_stops_only_pruning_until_it_is_accepted() {
     cluster.until_pruned(0, 9).await;
     fs::remove_file(&objects(&cluster, 0, "00000000000000000005-00000000000000000005")[0]).expect("lost");
     cluster.grow(0, 4, &oracle).await;
-    let stalled = until_stalled(&cluster, "lacks the pruned blocks 5 to 5").await;
+    let stalled = until_stalled(&cluster, "is missing the pruned blocks 5 to 5").await;
     assert_eq!((stalled.first_block, stalled.missing.len()), (9, 1));
     cluster
         .until_retention(0, "new segments", |retention| {

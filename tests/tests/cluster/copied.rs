@@ -135,7 +135,7 @@ pub(crate) async fn proven_fork_halts_the_channel() {
         cluster.members[node].node.wait_for(text, TIMEOUT);
         let log = cluster.members[node].node.log();
         let (_, reason) = log.split_once(text).expect("a reason");
-        let (_, block) = reason.split_once("both signed: block ").expect("a block");
+        let (_, block) = reason.split_once("both validly signed: block ").expect("a block");
         let (number, hashes) = block.split_once(" has hash ").expect("hashes");
         let mut hashes: Vec<_> = hashes
             .split_whitespace()

@@ -83,7 +83,7 @@ pub(crate) async fn shutdown_without_quorum_is_bounded_and_keeps_accepted_envelo
     let taken = put_on_the_way(&cluster, leader, &oracle).await;
     assert!(taken > 0);
     ends_in_time(&mut cluster, leader);
-    let kept = format!("{taken} accepted envelopes are not in a block yet: the node keeps them");
+    let kept = format!("{taken} accepted envelopes are not in a block yet: they were saved");
     let log = cluster.members[leader].node.stderr();
     assert!(log.contains(&kept), "{log}");
     for node in cluster.all() {
@@ -91,7 +91,7 @@ pub(crate) async fn shutdown_without_quorum_is_bounded_and_keeps_accepted_envelo
     }
     cluster.orders(&cluster.all(), &oracle).await;
     let log = cluster.members[leader].node.stderr();
-    let goes_on = format!("Resuming with {taken} envelopes that were accepted before the last stop");
+    let goes_on = format!("Resuming with {taken} envelopes that were accepted before the last shutdown");
     assert!(log.contains(&goes_on), "{log}");
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }

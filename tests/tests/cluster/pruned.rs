@@ -222,7 +222,7 @@ pub(crate) async fn archive_corruption_is_reported_until_blocks_are_readable() {
     assert_has_a_gap(&cluster, 0).await;
     assert_has(
         &cluster.channel_info(0, cluster.channel()),
-        "in the archive is damaged",
+        "in the archive is corrupt",
     );
 
     fs::write(&object, good).expect("restored");

@@ -117,7 +117,7 @@ pub(crate) async fn recent_joiner_follows_then_orders_once_added() {
         cluster.members[3]
             .node
             .log()
-            .contains("proven by 2 of 3 consenters")
+            .contains("verified using 2 of 3 consenters")
     );
     cluster.orders(&[0], &oracle).await;
     cluster.until_height(3, cluster.height_beside(3).await).await;

@@ -350,7 +350,7 @@ async fn sole_orderer_reports_tls_mismatch_on_every_interface() {
         "the channel's config has a different TLS certificate for {}, which appears to be this node, so the node runs only as a follower: expected ",
         address(&cluster, 0)
     );
-    let next = "next: restore the node's old certificate and key and restart it";
+    let next = "next: restore the node's old certificate and key and restart the node";
     cluster.members[0].node.wait_for(&what, TIMEOUT);
     let began = Instant::now();
     let reason = loop {

@@ -578,7 +578,7 @@ fn member_migrated_alone_votes_after_being_readded() {
         0,
     );
     let said = ended(&ledger(&folder, &["verify"]), 0);
-    assert!(said.contains("without a raft log"), "{said}");
+    assert!(said.contains("has no raft log for the channel"), "{said}");
     runtime.block_on(async {
         cluster.orders(&[0, 1], &oracle).await;
         cluster.members[2].node.start();

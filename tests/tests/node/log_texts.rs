@@ -415,7 +415,10 @@ async fn forbidden_block_pull_is_logged() {
         format!("Received status:FORBIDDEN from {source}: forbidden pulling the channel channel=fixture");
     assert_line(node, "WARN [orderer.common.cluster.replication]", &text);
     no_errors(&strangers.members);
-    let refused = line(&cluster.members[0].node, "may not read channel 'fixture'");
+    let refused = line(
+        &cluster.members[0].node,
+        "is not authorized to read channel 'fixture'",
+    );
     assert!(refused.contains("WARN [common.deliver]"), "{refused}");
     // Certificates must not be logged on every attempt.
     assert!(!cluster.members[0].node.log().contains("BEGIN CERTIFICATE"));

@@ -49,11 +49,11 @@ fn mismatched_proposal_is_rejected_with_the_difference() {
         ),
         (
             |e| e.count_max = 1,
-            "proposal has 2 requests, at most 1 are allowed",
+            "proposal has 2 requests, which exceeds the limit of 1",
         ),
         (
             |e| e.bytes_max = 57,
-            "requests have 58 bytes in total, at most 57 are allowed",
+            "total request size of 58 bytes exceeds the limit of 57",
         ),
     ];
     let expected = next(&genesis().proposal);
@@ -104,15 +104,18 @@ fn unreadable_duplicate_or_batched_config_requests_are_rejected() {
     let expected = next(&genesis().proposal);
     let refused = |entries| refusal(&build(&expected, entries), &expected);
     let (one, config) = (entry(NORMAL, "a"), entry(HeaderType::Config, "a"));
-    assert!(refused(vec![one.clone(), one.clone()]).ends_with("appears twice"));
+    assert!(refused(vec![one.clone(), one.clone()]).starts_with("proposal contains duplicate request "));
     assert_eq!(
         refused(vec![one, config.clone()]),
         "config request 1 is not the only request in the block"
     );
     // A config envelope without its config update.
-    assert_eq!(refused(vec![config]), "request 0 has no readable identity");
+    assert_eq!(refused(vec![config]), "cannot decode the identity of request 0");
     assert_eq!(refused(Vec::new()), "block has no data entry");
-    assert_eq!(refused(vec![Bytes::new(); 100]), "its data cannot be read");
+    assert_eq!(
+        refused(vec![Bytes::new(); 100]),
+        "cannot decode the proposal's data"
+    );
 }
 
 #[test]
@@ -149,7 +152,7 @@ fn non_canonical_encodings_are_rejected() {
             ..good.clone()
         };
         let reason = refusal(&changed, &next(&genesis().proposal));
-        assert_eq!(reason, format!("its {part} cannot be read"));
+        assert_eq!(reason, format!("cannot decode the proposal's {part}"));
         assert!(into_block(&changed, &[]).is_err());
     }
 }

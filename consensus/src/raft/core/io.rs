@@ -24,9 +24,12 @@ impl RaftCore {
             return;
         }
         if !self.tracker.has(from) {
-            return self
-                .refusals
-                .refuse(view!(self), from, "it is not a consenter of the channel", ctx);
+            return self.refusals.refuse(
+                view!(self),
+                from,
+                "the sender is not a consenter of the channel",
+                ctx,
+            );
         }
         self.tracker.record_message(from, self.clock.now);
         match message {

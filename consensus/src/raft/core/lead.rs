@@ -373,7 +373,7 @@ impl Proposer<'_> {
                 leading.queue.push_front(queued);
                 return false;
             }
-            let reason = "it changes the leader's own membership, and no other consenter can take over";
+            let reason = "the config update changes the leader's own membership, and no other consenter can take over leadership";
             self.drop_queued(&queued, reason.to_owned(), ctx);
             return true;
         }

@@ -298,7 +298,7 @@ impl RaftCore {
     fn submitted(&mut self, ticket: TicketId, submission: Submission, ctx: &mut StepContext<'_>) {
         assert!(
             self.accepts(),
-            "submission received while the core is not accepting"
+            "submission received while the core is not accepting submissions"
         );
         self.pending.take_in(view!(self), Some(ticket), submission, ctx);
     }

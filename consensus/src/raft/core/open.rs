@@ -380,7 +380,8 @@ impl RaftCore {
     fn discard_saved(&mut self, left: &SavedEnvelopes, ctx: &mut StepContext<'_>) {
         let waiting = left.waiting();
         if waiting > 0 {
-            let reason = "they were accepted by an earlier run whose raft log is no longer usable";
+            let reason =
+                "they were accepted before a restart, and the raft log from that run is no longer usable";
             self.pending
                 .drop_all(&vec![None; waiting], reason.to_owned(), ctx);
             self.persist(clear_saved(), ctx);

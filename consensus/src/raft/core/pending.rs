@@ -364,7 +364,7 @@ impl PendingQueue {
         ctx.notice_given_up(forwarded.len(), &reason);
         ctx.unknown(forwarded.into_iter().flatten().collect(), &reason);
         let reason = format!(
-            "no leader accepted it within {} seconds",
+            "no leader accepted the envelope within {} seconds",
             PENDING_TIMEOUT.as_secs()
         );
         self.drop_all(&others, reason, ctx);

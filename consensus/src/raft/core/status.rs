@@ -144,9 +144,9 @@ impl RaftCore {
         }
         if let Some(from) = self.voting.refused_vote() {
             return Some(format!(
-                "this member has no log and may have forgotten an earlier vote, so it refused to vote for \
-                 {}: start the consenters that are down; once there is a leader, remove this member from the \
-                 channel and add it again",
+                "this member refused to vote for {} because it has no log and may have lost the record of an \
+                 earlier vote: start the consenters that are down; once there is a leader, remove this \
+                 member from the channel and add it again",
                 self.members.name(from)
             ));
         }
@@ -156,22 +156,24 @@ impl RaftCore {
                 "waiting for a majority of the consenters before the first election"
             }
             VotingStatus::CheckingIfRemoved => {
-                "this node removed the channel earlier: it rejoins once another consenter has its former \
-                 blocks, or all other consenters report that they have no blocks"
+                "the channel was previously removed from this node: the node will rejoin once another \
+                 consenter has the channel's earlier blocks, or all other consenters report that they have \
+                 no blocks"
             }
             VotingStatus::WithoutLog => {
                 "the channel has blocks, but this member has no log: it will participate as soon as there is a leader"
             }
             VotingStatus::CommitUnknown if is_led => {
-                "this member started without a log and cannot be elected yet: the leader will report the \
-                 required entries with the next block"
+                "this member started without a log and cannot be elected yet: waiting for the leader to send \
+                 its commit index with the next block"
             }
             VotingStatus::CommitUnknown => "this member started without a log and is waiting for a leader",
             VotingStatus::CatchingUp(index) => {
                 let have = self.node.persisted_index();
                 let index = index.max(have + 1); // it also needs an entry of the leader's term
                 return Some(format!(
-                    "this member started without a log and cannot be elected yet: it has entry {have} of {index}"
+                    "this member started without a log and cannot be elected yet: it has caught up to entry \
+                     {have} of {index}"
                 ));
             }
             VotingStatus::Voter if is_led => return None,

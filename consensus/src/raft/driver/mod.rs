@@ -282,7 +282,7 @@ impl ClusterDriver for Driver {
         }
         if let Some(reason) = &self.io.log_error {
             status.trouble = Some(format!(
-                "the disk of the raft log is full, waiting for space: {reason}"
+                "the raft log disk is full, waiting for free space: {reason}"
             ));
         }
         let load = self.load();

@@ -213,7 +213,7 @@ impl ChannelQuery {
                 let (host, port) = (&other.host, other.port);
                 match height {
                     None => format!("{host}:{port} is not responding"),
-                    Some(Height(0)) => format!("{host}:{port} has no such channel"),
+                    Some(Height(0)) => format!("{host}:{port} does not have the channel"),
                     Some(height) => format!("{host}:{port} has height {height}"),
                 }
             });
@@ -423,7 +423,7 @@ mod tests {
     fn wait_message_names_the_awaited_consenters() {
         let text = question(4, None).waits_for(&heights(&[1], &[Some(1), Some(0), None]));
         let expected = "Waiting for a majority of the consenters to report whether the channel still exists: o1:7050 has \
-                        height 1, o2:7050 has no such channel, o3:7050 is not responding; heights reported at client endpoints: [1]";
+                        height 1, o2:7050 does not have the channel, o3:7050 is not responding; heights reported at client endpoints: [1]";
         assert_eq!(text, expected);
     }
 }

@@ -109,7 +109,7 @@ fn each_metadata_fault_has_its_own_error() {
         ),
         (
             |m| m.consenters.truncate(1),
-            "more than one consenter changes: none added, ",
+            "update changes more than one consenter: none added, ",
         ),
         (
             |m| m.consenters[1].server_tls_cert = m.consenters[0].client_tls_cert.clone(),

@@ -28,7 +28,7 @@ const TERM_JUMP_MAX: u64 = 1 << 32;
 /// Why a message is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::raft) enum Refusal {
-    #[error("message is {bytes} bytes, at most {MESSAGE_BYTES_MAX} are allowed")]
+    #[error("message size of {bytes} bytes exceeds the limit of {MESSAGE_BYTES_MAX}")]
     TooLarge { bytes: usize },
     #[error("message {0}")]
     Limit(#[from] LimitError),
@@ -36,7 +36,7 @@ pub(in crate::raft) enum Refusal {
     Decode(#[from] prost::DecodeError),
     #[error("message claims to be from {claimed}, but its sender is {from}")]
     WrongSender { claimed: u64, from: ConsenterId },
-    #[error("message is addressed to member {to}, but this is member {own}")]
+    #[error("message is addressed to member {to}, but this node is member {own}")]
     WrongAddressee { to: ConsenterId, own: ConsenterId },
     #[error("message type {0} is not allowed between members")]
     Type(i32),
@@ -63,7 +63,7 @@ pub(in crate::raft) enum Refusal {
     EntryType { index: u64, kind: i32 },
     #[error("entry {index} is not a valid single-member configuration change")]
     ConfChange { index: u64 },
-    #[error("entry {index} is not a block")]
+    #[error("entry {index} does not contain a block")]
     NoBlock { index: u64 },
     #[error("entry {index} contains block {found}, expected block {expected}")]
     BlockNumber { index: u64, found: u64, expected: u64 },
@@ -334,10 +334,10 @@ fn check_snapshot(message: &raftpb::Message) -> CheckResult {
     let metadata = snapshot.metadata.as_ref();
     let metadata = metadata.ok_or(Refusal::Snapshot("has no metadata"))?;
     if metadata.index == 0 || metadata.index > NUMBER_MAX {
-        return Err(Refusal::Snapshot("has an index out of range"));
+        return Err(Refusal::Snapshot("has an out-of-range index"));
     }
     if metadata.term == 0 || metadata.term > message.term {
-        return Err(Refusal::Snapshot("has a term out of range"));
+        return Err(Refusal::Snapshot("has an out-of-range term"));
     }
     check_voters(metadata.conf_state.as_ref())?;
     let block = block_of(snapshot.data.clone().unwrap_or_default());

@@ -298,7 +298,7 @@ fn an_oversized_message_is_refused() {
     let error = read(PEER, &payload, &follower()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "message is 134217729 bytes, at most 134217728 are allowed"
+        "message size of 134217729 bytes exceeds the limit of 134217728"
     );
 }
 
@@ -316,7 +316,7 @@ fn a_message_to_another_id_is_refused() {
     let heartbeat = message(Type::Heartbeat, |heartbeat| heartbeat.to = 5);
     assert_eq!(
         refusal(&heartbeat),
-        "message is addressed to member 5, but this is member 1"
+        "message is addressed to member 5, but this node is member 1"
     );
 }
 
@@ -565,8 +565,8 @@ fn malformed_snapshots_are_refused() {
     for (state, expected) in [
         (None, "snapshot is missing"),
         (Some(Snapshot::default()), "snapshot has no metadata"),
-        (Some(no_index), "snapshot has an index out of range"),
-        (Some(future), "snapshot has a term out of range"),
+        (Some(no_index), "snapshot has an out-of-range index"),
+        (Some(future), "snapshot has an out-of-range term"),
         (Some(no_block), "snapshot contains no block"),
         (Some(learners), "snapshot has an unfinished membership change"),
         (

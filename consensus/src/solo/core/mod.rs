@@ -221,7 +221,7 @@ impl SoloCore {
     ) {
         assert!(
             self.accepts(),
-            "submission received while the core is not accepting"
+            "submission received while the core is not accepting submissions"
         );
         assert!(ticket > self.newest, "ticket ids must increase");
         let kind = submission.kind;
@@ -295,12 +295,15 @@ impl SoloCore {
 
     fn durable(&mut self, number: BlockNumber, is_config: bool, actions: &mut Vec<Action>) {
         let Some(block) = self.in_flight.pop_front() else {
-            unreachable!("block {} was reported, but none is in flight", number.0);
+            unreachable!(
+                "write completion reported for block {}, but no block is in flight",
+                number.0
+            );
         };
         assert_eq!(
             (block.number, block.is_config),
             (number, is_config),
-            "reports out of order"
+            "write completions arrived out of order"
         );
         self.bytes_in_flight -= block.bytes;
         actions.push(Action::Resolve {

@@ -440,6 +440,6 @@ fn solo_rejects_metadata_and_type_changes() {
     let change = validate(Some(&value(SOLO, b"")), &value("BFT", b"x"));
     assert_eq!(
         change.unwrap_err().to_string(),
-        "consensus type may not change from solo to BFT"
+        "cannot change consensus type from solo to BFT"
     );
 }

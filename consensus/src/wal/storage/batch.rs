@@ -49,7 +49,7 @@ pub(super) struct InvalidWrite {
 enum BatchError {
     #[error(transparent)]
     Engine(#[from] raft_engine::Error),
-    #[error("entries starting at {first} (in order: {in_order}) do not continue the log range {} to {}", bounds.first, bounds.next.saturating_sub(1))]
+    #[error("entries starting at {first} (in order: {in_order}) are not contiguous with the log range {} to {}", bounds.first, bounds.next.saturating_sub(1))]
     Gap {
         first: u64,
         in_order: bool,

@@ -44,7 +44,7 @@ impl EngineLog {
             return Err(error);
         }
         state.apply(changes);
-        tracing::error!(%channel, "the raft log of the channel cannot be read, and is marked as lost: {why}");
+        tracing::error!(%channel, "cannot read the channel's raft log, marking it as lost: {why}");
         Ok(left)
     }
 

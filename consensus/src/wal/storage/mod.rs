@@ -466,7 +466,7 @@ impl Maintenance {
     /// Requests a restart once the disk accepts writes. An earlier restart would fail again.
     fn prepare_restart(&self, error: &LogError) {
         if rewrite::newest_files(&self.folder).is_ok() {
-            tracing::error!(%error, "the raft log failed, but its disk accepts writes again: restart this node");
+            tracing::error!(%error, "the raft log failed, but the disk is writable again: restart this node");
             self.needs_restart.get_or_init(|| error.to_string());
         }
     }

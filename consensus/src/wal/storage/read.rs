@@ -15,7 +15,7 @@ use crate::wal::{Checkpoint, EntryKind, Identity, LogEntry, LogError, LogState};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
-    #[error("the table of channels is missing")]
+    #[error("the channel table is missing")]
     MissingTable,
     #[error("{name}: {source}")]
     Record { name: String, source: InvalidRecord },
@@ -55,7 +55,7 @@ pub(super) fn read_table(engine: &Engine, folder: &Path) -> Result<State, LogErr
             return Err(corrupt(folder, ReadError::MissingTable));
         }
         None => 1,
-        Some(bytes) => read_number(&bytes).map_err(|error| invalid("table of channels", error))?,
+        Some(bytes) => read_number(&bytes).map_err(|error| invalid("channel table", error))?,
     };
     let mut found = Vec::new();
     let end = [CHANNEL, &[u8::MAX]].concat();

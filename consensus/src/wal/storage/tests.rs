@@ -276,7 +276,7 @@ fn second_open_reports_directory_in_use() {
     assert!(
         error
             .to_string()
-            .ends_with(".raft-engine: another process has it open"),
+            .ends_with(".raft-engine: in use by another process"),
         "{error}"
     );
     assert!(error.is_in_use());

@@ -163,7 +163,7 @@ async fn update<R: Registrar>(api: &Api<R>, request: Request) -> Response<Body> 
     };
     match api.registrar.update(envelope).await {
         Ok(channel) => {
-            tracing::info!(target: LOGGER, "Successfully submitted a config update of channel: {}", channel.name);
+            tracing::info!(target: LOGGER, "Successfully submitted a config update for channel: {}", channel.name);
             reply::created(&channel)
         }
         Err(error) => {

@@ -43,7 +43,7 @@ impl Refusals {
         let status = status.as_str_name();
         tracing::warn!(
             target: LOGGER,
-            "refused an envelope for channel '{channel}' from {client} with {status}: {info}{more}"
+            "rejected an envelope for channel '{channel}' from {client} with {status}: {info}{more}"
         );
     }
 

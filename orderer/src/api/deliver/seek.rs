@@ -330,7 +330,7 @@ fn forbidden(
         AccessDenied::Policy(_) => "policy",
     };
     if let Some(more) = log.admit(channel, kind) {
-        tracing::warn!(target: LOGGER, "client {client} may not read channel '{channel}': {denied}{more}");
+        tracing::warn!(target: LOGGER, "client {client} is not authorized to read channel '{channel}': {denied}{more}");
     }
     WireStatus::Forbidden
 }

@@ -24,7 +24,7 @@ pub(super) fn got(channel: &ChannelId, block: &SealedBlock, limiter: &LogLimiter
 /// Logs a source's failure or recovery. A failed source is retried later; other sources are used meanwhile.
 pub(crate) fn log(channel: &ChannelId, source: &Address, trouble: Option<&SourceError>) {
     match trouble {
-        None => tracing::info!(target: LOGGER, %channel, "Pulling blocks from {source} again"),
+        None => tracing::info!(target: LOGGER, %channel, "Resumed pulling blocks from {source}"),
         // Tools search for this text (docs/spec/dropin.md §2).
         Some(SourceError::Forbidden) => tracing::warn!(
             target: LOGGER, %channel,

@@ -80,11 +80,11 @@ pub(super) enum ProofError {
         newest: BlockNumber,
         needed: BlockNumber,
     },
-    #[error("the join block is not among the orderer's config blocks")]
+    #[error("the join block was not found among the orderer's config blocks")]
     NoJoinBlock,
     #[error("the orderer's block {number} has hash {}", hex::encode(.hash))]
     OtherHash { number: BlockNumber, hash: Hash },
-    #[error("only {agreeing} of {consenters} consenters confirm its block {number} with hash {} ({report})", hex::encode(.hash))]
+    #[error("only {agreeing} of {consenters} consenters confirm the orderer's block {number} with hash {} ({report})", hex::encode(.hash))]
     NoMajority {
         agreeing: usize,
         consenters: usize,

@@ -49,7 +49,11 @@ pub(super) async fn ask(links: &[Link], channel: &ChannelId, time: Duration) -> 
         }
     }
     let (chosen, outvoted) = votes.count();
-    let lie = || SourceError::bad_block("the source's block 0 differs from that of most orderers");
+    let lie = || {
+        SourceError::bad_block(
+            "the source's block 0 differs from the version returned by the largest number of orderers",
+        )
+    };
     troubles.extend(outvoted.into_iter().map(|at| (at, lie())));
     Round { chosen, troubles }
 }

@@ -72,7 +72,7 @@ fn cluster_listener(assembly: &mut Assembly<'_>) -> Option<ClusterListener> {
     if !lacking.is_empty() {
         let origin = LISTENER_KEYS.into_iter().find(|key| assembly.values.is_set(key));
         let what = format!(
-            "a cluster listener needs all four of {}; not set: {}",
+            "a cluster listener requires all four of {}; not set: {}",
             LISTENER_KEYS.join(", "),
             lacking.join(", ")
         );
@@ -158,8 +158,8 @@ pub(super) fn consensus(assembly: &mut Assembly<'_>, ledger: &FileLedger) -> Con
     if wal_dir == snap_dir {
         // Fabric allows one folder for both, and common deployments use that.
         assembly.warn(format!(
-            "Consensus.WALDir and Consensus.SnapDir are both {}: the raft log is stored in its subfolder \
-             wal, checkpoints in its subfolder snapshot",
+            "Consensus.WALDir and Consensus.SnapDir are both {}: the raft log is stored in the wal subfolder \
+             and checkpoints in the snapshot subfolder",
             wal_dir.display()
         ));
         wal_dir.push("wal");

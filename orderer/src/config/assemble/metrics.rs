@@ -19,7 +19,7 @@ fn statsd(assembly: &mut Assembly<'_>) -> Statsd {
         Some(server) if server.host.is_empty() => address = format!("127.0.0.1:{}", server.port),
         Some(_) => {}
         None => {
-            let what = format!("Metrics.Statsd.Address is '{written}', but HOST:PORT is expected");
+            let what = format!("Metrics.Statsd.Address is '{written}', expected HOST:PORT");
             assembly.problem("Metrics.Statsd.Address", what);
         }
     }

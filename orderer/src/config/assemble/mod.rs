@@ -52,8 +52,8 @@ fn general(assembly: &mut Assembly<'_>) -> General {
     let cluster = cluster(assembly, tls.as_ref());
     if tls.is_none() {
         assembly.warn(
-            "General.TLS.Enabled is false: clients are served without TLS, and anyone on the path can read \
-             and change what they send",
+            "General.TLS.Enabled is false: clients are served without TLS, and anyone on the network path \
+             can read and modify their traffic",
         );
     }
     General {
@@ -114,8 +114,8 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     let endpoint = parsed.filter(|uri| uri.scheme_str() == Some("http") && uri.host().is_some());
     let Some(endpoint) = endpoint else {
         let what = format!(
-            "General.Tracing.Endpoint is '{text}'; http://HOST:PORT or http://HOST:PORT/PATH of a collector \
-             is expected (TLS is not supported: use a local collector to forward the traces)"
+            "General.Tracing.Endpoint is '{text}', expected a collector URL of the form http://HOST:PORT or \
+             http://HOST:PORT/PATH (TLS is not supported: use a local collector to forward the traces)"
         );
         assembly.problem("General.Tracing.Endpoint", what);
         return None;
@@ -131,8 +131,8 @@ fn check_bootstrap(assembly: &mut Assembly<'_>) {
     let method = assembly.values.text("General.BootstrapMethod");
     if method != "none" {
         let what = format!(
-            "General.BootstrapMethod is '{method}', but only 'none' exists since v3: channels are joined \
-             through the admin API"
+            "General.BootstrapMethod is '{method}', but only 'none' is supported since v3: channels are \
+             joined through the admin API"
         );
         assembly.problem("General.BootstrapMethod", what);
     }
@@ -179,7 +179,7 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     };
     if written.is_empty() {
         assembly.warn(format!(
-            "FileLedger.Location is not set: blocks are kept in {}",
+            "FileLedger.Location is not set: blocks are stored in {}",
             location.display()
         ));
     }
@@ -187,7 +187,7 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     if !SEGMENT_BYTES.contains(&segment_bytes) {
         assembly.problem(
             "FileLedger.SegmentSize",
-            "FileLedger.SegmentSize must be from 4 KB to 1 GB",
+            "FileLedger.SegmentSize must be between 4 KB and 1 GB",
         );
     }
     let base = file.parent().unwrap_or(Path::new("."));
@@ -239,15 +239,15 @@ fn debug(assembly: &Assembly<'_>) -> Debug {
 fn admin(assembly: &mut Assembly<'_>) -> Admin {
     let tls = assembly.tls("Admin.TLS");
     if tls.as_ref().is_some_and(|tls| !tls.client_auth_required) {
-        let what = "Admin.TLS.Enabled is true, so Admin.TLS.ClientAuthRequired must be true as well: without it, \
-                    anyone who reaches the admin listener may add and remove channels";
+        let what = "Admin.TLS.Enabled is true, so Admin.TLS.ClientAuthRequired must be true as well: otherwise, anyone \
+             who can reach the admin listener can add and remove channels";
         assembly.problem("Admin.TLS.ClientAuthRequired", what);
     }
     let listen = assembly.listen("Admin.ListenAddress");
     if tls.is_none() && !listen.is_loopback() {
         assembly.warn(format!(
-            "Admin.TLS.Enabled is false and Admin.ListenAddress is {listen}: anyone who reaches that address may add \
-             and remove channels"
+            "Admin.TLS.Enabled is false and Admin.ListenAddress is {listen}: anyone who can reach that \
+             address can add and remove channels"
         ));
     }
     Admin { listen, tls }
@@ -258,8 +258,8 @@ fn operations(assembly: &mut Assembly<'_>) -> Operations {
     let listen = assembly.listen("Operations.ListenAddress");
     if tls.is_none() && !listen.is_loopback() {
         assembly.warn(format!(
-            "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who reaches that \
-             address may read the metrics and the names of the channels, and change the logging spec"
+            "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who can reach \
+             that address can read metrics and channel names, and change the logging spec"
         ));
     }
     Operations { listen, tls }

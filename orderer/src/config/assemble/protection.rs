@@ -20,8 +20,8 @@ pub(super) fn throttling(assembly: &mut Assembly<'_>, general: Option<&ServerTls
     }
     if !general.is_some_and(|tls| tls.client_auth_required) {
         assembly.warn(
-            "General.Throttling.Rate is set, but General.TLS.ClientAuthRequired is false: clients without a TLS \
-             certificate are not limited",
+            "General.Throttling.Rate is set, but General.TLS.ClientAuthRequired is false: clients without a \
+             TLS certificate are not rate-limited",
         );
     }
     Some(throttling)

@@ -420,7 +420,7 @@ fn file_outside_fabric_cfg_path_causes_warning() {
     assert_eq!(warned(folder.path()), None);
     let other = folder.path().join("other");
     let text = format!(
-        "FABRIC_CFG_PATH is {}, which has no orderer.yaml: {} is used instead",
+        "FABRIC_CFG_PATH is {}, which does not contain orderer.yaml: using {} instead",
         other.display(),
         file.display()
     );

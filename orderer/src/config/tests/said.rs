@@ -142,7 +142,10 @@ fn relations_between_keys_are_checked() {
             "General: {TLS: {Enabled: true}}",
             "General.TLS.PrivateKey is not set",
         ),
-        ("General: {BootstrapMethod: file}", "only 'none' exists since v3"),
+        (
+            "General: {BootstrapMethod: file}",
+            "only 'none' is supported since v3",
+        ),
         (
             "General: {BCCSP: {Default: PKCS11}}",
             "General.BCCSP.PKCS11.Library is not set",
@@ -194,7 +197,7 @@ fn plaintext_admin_beyond_loopback_causes_warning() {
         config
             .warnings
             .iter()
-            .any(|warning| warning.contains("anyone who reaches that address"))
+            .any(|warning| warning.contains("anyone who can reach that address"))
     };
     for (address, expected) in [
         ("127.0.0.1:9443", false),
@@ -244,7 +247,7 @@ fn throttling_without_client_auth_causes_warning() {
         good(text)
             .warnings
             .iter()
-            .any(|one| one.contains("are not limited"))
+            .any(|one| one.contains("are not rate-limited"))
     };
     let throttling = "  Throttling: {Rate: 1}\n";
     assert!(warned(&format!("{TLS}{throttling}")));

@@ -91,7 +91,7 @@ fn best_effort(start: u64, stop: u64) -> Seek {
 async fn assert_quarantined_at(network: &Network, chain: &[SealedBlock], damaged: usize) {
     let signer = network.signer();
     let envelope = signer.transaction(Bytes::from_static(b"x")).bytes;
-    let text = format!("block {damaged} is damaged in {}", segment(network).display());
+    let text = format!("block {damaged} is corrupt in {}", segment(network).display());
     assert_refused(
         network,
         envelope.clone(),
@@ -164,7 +164,7 @@ async fn corruption_found_at_startup_is_reported_and_ordering_continues() {
         .expect("the channel should exist");
     let reason = info.reason.expect("the corruption should be reported");
     assert!(
-        reason.starts_with("block 2 cannot be read here: block 2 is damaged in"),
+        reason.starts_with("block 2 cannot be read here: block 2 is corrupt in"),
         "{reason}"
     );
     assert_eq!(
@@ -192,7 +192,7 @@ async fn corruption_found_by_reader_fails_only_its_stream() {
     );
     network
         .node
-        .wait_for("cannot deliver block 2: block 2 is damaged in", TIMEOUT);
+        .wait_for("cannot deliver block 2: block 2 is corrupt in", TIMEOUT);
     let (blocks, status) = fetch(&network, &network.signer(), best_effort(3, 3)).await;
     assert_eq!((&blocks[..], status), (&chain[3..4], None));
     let envelope = network.signer().transaction(Bytes::from_static(b"x")).bytes;

@@ -115,8 +115,9 @@ async fn large_and_idle_streams_stay_below_one_gibibyte() {
         assert_eq!(answers.next().await, None);
         let status = answers.status().await;
         assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
-        let text =
-            format!("message of {LARGE_BYTES} bytes arrives too slowly while others wait for memory: ");
+        let text = format!(
+            "message of {LARGE_BYTES} bytes is arriving too slowly while other requests are waiting for memory: "
+        );
         assert!(status.message().starts_with(&text), "{status}");
     }
     drop(others);

@@ -23,9 +23,9 @@ use crate::wal::LogEntry;
 enum EntryError {
     #[error("cannot decode the block: {0}")]
     Decode(#[from] prost::DecodeError),
-    #[error("its block has no header")]
+    #[error("the block in the entry has no header")]
     NoHeader,
-    #[error("the log continues with block {next}, but the ledger ends with block {tip}")]
+    #[error("the next block in the log is {next}, but the ledger ends at block {tip}")]
     Gap { next: u64, tip: u64 },
     #[error("fork: the log has {}, the ledger has {}", hex::encode(.log), hex::encode(.ledger))]
     OtherTip { log: Hash, ledger: Hash },

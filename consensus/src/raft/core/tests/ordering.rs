@@ -329,7 +329,7 @@ fn envelope_expires_after_a_minute_without_leader() {
     world.tick(3 * ELECTION);
     let ticket = world.submit(leader, "a");
     world.tick(601);
-    let reason = "no leader accepted it within 60 seconds".to_owned();
+    let reason = "no leader accepted the envelope within 60 seconds".to_owned();
     assert_eq!(
         world.ticket_outcome(leader, ticket),
         Some(Err(TicketError::Dropped { reason }))

@@ -112,7 +112,7 @@ fn member_stays_silent_while_channel_status_is_unknown() {
     );
     assert_eq!(world.nodes[&node].ended, None);
     let trouble = world.core(node).status().trouble.unwrap();
-    assert!(trouble.contains("removed the channel"), "{trouble}");
+    assert!(trouble.contains("channel was previously removed"), "{trouble}");
     world.cut.clear();
     world.tick(3);
     order_everywhere(&mut world, "after");

@@ -243,7 +243,7 @@ fn saved_envelopes_of_corrupt_log_are_dropped_and_reported() {
     world.start(follower).unwrap();
     assert_eq!(world.core(follower).dropped(), 1);
     let told =
-        |notice: &Notice| matches!(notice, Notice::Dropped { reason } if reason.contains("earlier run"));
+        |notice: &Notice| matches!(notice, Notice::Dropped { reason } if reason.contains("before a restart"));
     assert!(world.nodes[&follower].notices.iter().any(told));
     world.run();
     assert_eq!(world.nodes[&follower].log.saved, SavedEnvelopes::default());

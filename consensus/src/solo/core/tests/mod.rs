@@ -251,7 +251,7 @@ fn intake_pauses_while_too_many_bytes_are_in_flight() {
 }
 
 #[test]
-#[should_panic(expected = "reports out of order")]
+#[should_panic(expected = "write completions arrived out of order")]
 fn out_of_order_report_panics() {
     let mut transcript = Transcript::new();
     let _ = transcript.answer("submit a bytes=101");

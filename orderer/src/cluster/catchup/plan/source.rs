@@ -26,7 +26,7 @@ pub enum SourceError {
     #[error("{0}")]
     Unreachable(#[source] Cause),
     /// The source denies this node access.
-    #[error("the source returned FORBIDDEN: this node may not read the channel")]
+    #[error("the source returned FORBIDDEN: this node is not authorized to read the channel")]
     Forbidden,
     /// The source does not serve the channel, or lacks the block.
     #[error("the source returned NOT_FOUND: it does not serve the channel, or has no such block")]
@@ -40,7 +40,7 @@ pub enum SourceError {
     #[error("the source closed the stream early")]
     EndedEarly,
     /// The source was silent for this duration.
-    #[error("the source sent nothing for {} ms", .0.as_millis())]
+    #[error("no data received from the source for {} ms", .0.as_millis())]
     Stalled(Duration),
     #[error("the source is behind: it has {has} blocks, but another source has {other}")]
     Behind {

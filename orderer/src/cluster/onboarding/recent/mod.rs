@@ -172,7 +172,7 @@ impl Search<'_> {
         tracing::info!(
             target: LOGGER,
             channel = %history.config.channel_id(),
-            "Block [{tip}] with hash {} is proven by {proof}; {} blocks were fetched from {}",
+            "Block [{tip}] with hash {} was verified using {proof}; {} blocks were fetched from {}",
             hex::encode(history.tip.hash()),
             history.blocks.len(),
             link.endpoint().address

@@ -83,7 +83,7 @@ async fn mismatched_block_is_rejected_with_the_reason() {
         (
             &other.blocks()[5],
             Some(anchor(&blocks[8])),
-            "not among the orderer's config blocks",
+            "not found among the orderer's config blocks",
         ),
         (&blocks[0], None, "only 0 of 0 consenters"),
     ] {
