@@ -151,9 +151,9 @@ impl Notices {
                 log!(self warn CHAIN: "{count} submissions dropped: {reason}");
             }
             Notice::GivenUp { count, reason } => log!(self warn CHAIN:
-                "Gave up on {count} accepted envelopes that were not found in any block: {reason}"),
+                "Abandoned {count} accepted envelopes that were not found in any block: {reason}"),
             Notice::TakenUp { waiting } => log!(self info CHAIN:
-                "Resuming with {waiting} envelopes that were accepted before the last stop"),
+                "Resuming with {waiting} envelopes that were accepted before the last shutdown"),
             Notice::SyncStarted => log!(self debug CHAIN: "BFT Sync initiated"),
             Notice::SyncFinished { fetched, first, last } => log!(self info CHAIN:
                 "Finished synchronizing with cluster, fetched {fetched} blocks, starting from block [{first}], up until \
@@ -193,7 +193,7 @@ impl Notices {
     /// Logs that pending envelopes were saved at the end of the chain.
     pub(super) fn left(&self, waiting: usize, when: &str) {
         log!(self warn CHAIN:
-            "{waiting} accepted envelopes are not in a block yet: the node keeps them and orders them {when}");
+            "{waiting} accepted envelopes are not in a block yet: they were saved and will be ordered {when}");
     }
 
     pub(super) fn stopped(&self) {
