@@ -13,8 +13,9 @@ use crate::config::{General, ServerTls};
 pub(crate) use testca as testing;
 
 /// Explains the behaviour while a certificate with a new key waits for the next start.
-const KNOWN_BY_KEY: &str = "until then the old certificate is presented to other orderers, because the channel configs identify this \
-     node by its key; next: ordain config rotate updates the configs and switches without a restart";
+const KNOWN_BY_KEY: &str = "until then, the node presents the old certificate to other orderers, because the channel configs identify \
+     this node by the old key; next: ordain config rotate (updates the configs and switches keys without a \
+     restart)";
 
 /// The certificates of the gRPC listeners, and of calls to other orderers.
 #[derive(Clone, Debug, Default)]

@@ -226,7 +226,7 @@ async fn sighup_reloads_valid_tls_files_and_ignores_invalid_ones() {
 
     node.write("server.key", "no key");
     node.signal("HUP");
-    node.wait_for("listener were not reloaded and the old files remain in use", 2);
+    node.wait_for("listener could not be reloaded; the old files remain in use", 2);
     assert_eq!(shown(&authority, node.general_port).await, der(&next));
 }
 

@@ -187,7 +187,7 @@ class Nodes(NetworkTest):
         self.join()
         self.wait_until_ready()
         self.order("all")
-        self.wait_for_refusal("channel other is not on this node", render(ALL_VALUES))
+        self.wait_for_refusal("channel other does not exist on this node", render(ALL_VALUES))
 
         # The last pod is replaced first, so it may be down. For a release of three, it is another organisation's node.
         self.nodes[3].remove()

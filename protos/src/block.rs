@@ -86,7 +86,7 @@ pub fn next(number: BlockNumber, previous_hash: &Hash, entries: Vec<Bytes>) -> B
 /// The reason why a block's data is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IllFormed {
-    #[error("block has no data entry")]
+    #[error("block has no data entries")]
     Empty,
     /// An entry is not a canonical, signed envelope.
     #[error("entry {index}: {reason}")]

@@ -50,8 +50,8 @@ pub use retention::{ArchiveLocation, Cloud, Window};
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error(
-        "no orderer.yaml found; searched in {}. Set FABRIC_CFG_PATH to the folder that contains it, or try \
-         `orderer quickstart` for a network that needs no file",
+        "no orderer.yaml found; searched in {}. Set FABRIC_CFG_PATH to the folder that contains it, or run \
+         `orderer quickstart` to start a network without a config file",
         joined(.searched)
     )]
     NotFound {

@@ -35,7 +35,7 @@ impl FromStr for Window {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let expected = "a time (30d, 12h, 90s), a size (500 GB, 800 MB) or a number of blocks (100000 blocks) is expected";
+        let expected = "the value must be a duration (30d, 12h, 90s), a size (500 GB, 800 MB) or a number of blocks (100000 blocks)";
         let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).ok_or(expected)?);
         let number: u64 = digits.parse().map_err(|_| expected)?;
         let times = |factor: u64| number.checked_mul(factor).ok_or(expected);
@@ -105,7 +105,7 @@ impl fmt::Display for ArchiveLocation {
 impl ArchiveLocation {
     /// Resolves a relative path against `base`.
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, &'static str> {
-        let expected = "a folder, or s3://, gs:// or az:// with BUCKET/PREFIX is expected";
+        let expected = "the value must be a folder path, or an s3://, gs:// or az:// URL with BUCKET/PREFIX";
         let Some((scheme, rest)) = text.split_once("://") else {
             return Ok(Self::Folder(base.join(text)));
         };

@@ -27,7 +27,7 @@ fn sample() -> (std::path::PathBuf, String) {
 #[test]
 fn the_shipped_sample_has_every_key_once_and_no_other() {
     let (path, text) = sample();
-    let written = ::settings::table::written(&path, &text).expect("a file of settings");
+    let written = ::settings::table::written(&path, &text).expect("the sample is a valid settings file");
     for key in KEYS {
         let times = written.iter().filter(|path| *path == key.path).count();
         assert_eq!(times, 1, "{} appears {times} times in the sample", key.path);

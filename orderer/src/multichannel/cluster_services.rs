@@ -97,7 +97,7 @@ pub trait Follower: Send + Sync {
 
 /// Other orderers could not recognise this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node cannot participate in a channel with several orderers: {lack}")]
+#[error("this node cannot participate in a multi-orderer channel: {lack}")]
 pub struct NoClusterIdentity {
     /// The missing setting or certificate.
     pub lack: &'static str,

@@ -44,7 +44,7 @@ impl NodeConsenters {
                 Arc::new(TimedLog::new(Arc::new(log), metrics))
             }
             Err(error) => {
-                tracing::error!(target: LOGGER, "the raft log is not usable, and no raft channel will run: {error}");
+                tracing::error!(target: LOGGER, "the raft log is unusable, so no raft channel will start: {error}");
                 Arc::new(BrokenLog(error))
             }
         };
@@ -62,7 +62,7 @@ impl NodeConsenters {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the raft log cannot be opened: {0}")]
+#[error("cannot open the raft log: {0}")]
 pub struct OpenLogError(#[from] LogError);
 
 /// Logs of the consenters of a stopped node, by consensus type.

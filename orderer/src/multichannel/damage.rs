@@ -146,11 +146,11 @@ impl DamagedBlocks {
             count => format!(" (and {} more)", count - 1),
         };
         let progress = state.last_error.as_ref().map_or_else(
-            || "it is being fetched from other orderers".to_owned(),
-            |trouble| format!("no other node has sent it: {trouble}"),
+            || "fetching the block from other orderers".to_owned(),
+            |trouble| format!("cannot fetch the block from other nodes: {trouble}"),
         );
         Some(format!(
-            "block {number} cannot be read here{more}: {reason}; {progress}"
+            "block {number} cannot be read on this node{more}: {reason}; {progress}"
         ))
     }
 }
@@ -191,14 +191,14 @@ mod tests {
     #[test]
     fn report_shows_block_and_progress_until_repaired() {
         let damage = damaged(&[9, 3]);
-        let text = "block 3 cannot be read here (and 1 more): checksum of 3; it is being fetched from other orderers";
+        let text = "block 3 cannot be read on this node (and 1 more): checksum of 3; fetching the block from other orderers";
         assert_eq!(damage.report().unwrap(), text);
         damage.failed(BlockNumber(9), RepairError::NoOthers);
         assert!(
             damage
                 .report()
                 .unwrap()
-                .ends_with("; no other node has sent it: no other node has the channel")
+                .ends_with("; cannot fetch the block from other nodes: no other node serves this channel")
         );
         damage.repaired(BlockNumber(3), BlockNumber(10));
         assert_eq!(damage.report(), None);

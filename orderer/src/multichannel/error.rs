@@ -133,19 +133,19 @@ pub enum RoleError {
 /// Why a corrupt block or a lost archive object was not replaced.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    #[error("no other node has the channel")]
+    #[error("no other node serves this channel")]
     NoOthers,
     #[error("the channel has stopped; restart the node")]
     ChannelStopped,
     #[error("the node is stopping")]
     NodeStopping,
-    #[error("the repair has ended")]
+    #[error("the repair task has stopped")]
     Ended,
     #[error("block {0} is not in the ledger")]
     Missing(BlockNumber),
     #[error("the block was not replaced within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("the block was replaced but is unreadable again: check the disk")]
+    #[error("the block was replaced but is still unreadable; check the disk")]
     StillUnreadable,
     #[error(transparent)]
     Fetch(#[from] FetchError),

@@ -58,7 +58,7 @@ fn not_joinable(error: configtx::join::JoinError) -> JoinError {
             JoinError::refused(format!("config has no policy {BLOCK_VALIDATION_PATH}"))
         }
         configtx::join::JoinError::UnknownRule { policy } => JoinError::refused(format!(
-            "policy {policy} has a rule other than ANY, ALL and MAJORITY"
+            "policy {policy} has an unsupported rule; expected ANY, ALL or MAJORITY"
         )),
     }
 }

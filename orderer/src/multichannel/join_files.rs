@@ -82,7 +82,8 @@ impl JoinFiles {
 
 fn read_file(path: &Path) -> Result<Block, JoinError> {
     let bytes = fs::read(path).map_err(JoinError::invalid)?;
-    Block::decode(Bytes::from(bytes)).map_err(|error| JoinError::invalid(format!("not a block: {error}")))
+    Block::decode(Bytes::from(bytes))
+        .map_err(|error| JoinError::invalid(format!("cannot decode the block: {error}")))
 }
 
 #[cfg(test)]

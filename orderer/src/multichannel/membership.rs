@@ -99,10 +99,11 @@ impl NodeContext {
         let error = accepts_signer(config, &self.identity).err()?;
         let subject = self.identity.certificate().subject();
         Some(format!(
-            "{IDENTITY_REFUSED}: peers and clients reject the blocks that it signs as {subject} of {own}: {error}{NEXT}if other \
-             nodes have the channel, first remove it here (ordain channel remove, with -c and --admin of this node) and from this node's \
-             archive: those blocks stay invalid. Set General.LocalMSPID and LocalMSPDir to those of an orderer organisation of the \
-             channel, restart the node, and join it again"
+            "{IDENTITY_REFUSED}: peers and clients reject the blocks that this node signs as {subject} of \
+             {own}: {error}{NEXT}if other nodes serve the channel, first remove it from this node (ordain \
+             channel remove, with -c and this node's --admin address) and from this node's archive, because \
+             the signed blocks remain invalid. Point General.LocalMSPID and LocalMSPDir to an orderer \
+             organisation of the channel, restart the node, and rejoin the channel"
         ))
     }
 
@@ -158,7 +159,7 @@ impl NodeContext {
                 warn_of_missing_capability(config);
                 return Ok(checked);
             }
-            Ok(_) => "none of the consenters has the certificate of this node".to_owned(),
+            Ok(_) => "this node's certificate does not match any consenter".to_owned(),
             Err(error) => error.to_string(),
         };
         Err(ProcessError::MaintenanceStep(MaintenanceError::NotOrdered {
@@ -181,8 +182,8 @@ fn warn_of_missing_capability(next: &Bundle) {
         tracing::warn!(
             target: LOGGER,
             "channel {}: the change to {} was accepted without channel capability V3_0, so Fabric's peers \
-             and orderers will permanently reject all later blocks{NEXT}set the capability before such a \
-             change (ordain config set-capability channel V3_0)",
+             and orderers will permanently reject all later blocks{NEXT}enable the capability before \
+             changing the consensus type (ordain config set-capability channel V3_0)",
             next.channel_id(),
             next.orderer().consensus_type.kind
         );
@@ -224,7 +225,7 @@ impl Host for StopWhenConsenter {
                     || Requirements::for_config(config).listed_identities
                     || self.node.consenter_id(config, index, &self.reader, number) != *unusable_id =>
             {
-                tracing::debug!(target: LOGGER, "block {number} has this node as consenter {index}");
+                tracing::debug!(target: LOGGER, "block {number} lists this node as consenter {index}");
                 FollowDecision::Stop
             }
             Ok(ConfiguredRole::Alone) => FollowDecision::Stop,

@@ -69,7 +69,7 @@ impl Reports {
         let written = std::fs::create_dir_all(&self.folder)
             .and_then(|()| std::fs::write(&file, report(channel, refused)));
         match written {
-            Ok(()) => format!("{refused}; both configs are in {}", file.display()),
+            Ok(()) => format!("{refused}; both configs were written to {}", file.display()),
             Err(error) => {
                 tracing::error!(target: LOGGER, "channel {channel}: cannot write {}: {error}", file.display());
                 refused.to_string()

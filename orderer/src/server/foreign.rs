@@ -25,7 +25,7 @@ pub enum ForeignError {
     /// The folder of the raft log or of its checkpoints.
     #[error(
         "{file} is part of a Fabric Raft log; nothing was changed. Set Consensus.WALDir and \
-         Consensus.SnapDir to other folders; `orderer ledger import --fabric` copies the channels"
+         Consensus.SnapDir to other folders, and run `orderer ledger import --fabric` to copy the channels"
     )]
     Log {
         /// The file that identifies the folder as Fabric's.

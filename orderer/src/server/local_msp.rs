@@ -27,13 +27,13 @@ pub enum LocalMspError {
         source: io::Error,
     },
     /// A folder is empty.
-    #[error("no file in {}", folder.display())]
+    #[error("no files found in {}", folder.display())]
     Empty { folder: PathBuf },
     /// None of the files is a certificate.
-    #[error("none of the files in {} is a certificate", folder.display())]
+    #[error("no certificate found in {}", folder.display())]
     NoCertificate { folder: PathBuf },
     /// No key matches the certificate.
-    #[error("no private key in {} belongs to the certificate {}: {source}", keystore.display(), certificate.display())]
+    #[error("no private key in {} matches the certificate {}: {source}", keystore.display(), certificate.display())]
     NoKey {
         keystore: PathBuf,
         certificate: PathBuf,

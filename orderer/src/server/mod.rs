@@ -92,7 +92,7 @@ pub enum RunError {
     /// This node's certificate or key could not be loaded.
     #[error("{setting}: {0}", setting = .0.setting())]
     LocalMsp(#[from] LocalMspError),
-    #[error("{0}; restart the node, and report this bug with the log")]
+    #[error("{0}; restart the node, and report this bug with the log attached")]
     Task(TaskFailure),
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),
@@ -101,13 +101,13 @@ pub enum RunError {
     /// A folder belongs to a Fabric orderer.
     #[error(transparent)]
     Foreign(#[from] ForeignError),
-    #[error("TLS of the {listener} listener: {source}")]
+    #[error("invalid TLS configuration for the {listener} listener: {source}")]
     Tls {
         listener: &'static str,
         source: Box<TlsError>,
     },
     /// The TLS files for outgoing calls are invalid.
-    #[error("TLS of calls to other orderers: {0}")]
+    #[error("invalid TLS configuration for calls to other orderers: {0}")]
     ClusterTls(Box<TlsError>),
     #[error("cannot listen on {address} ({listener}): {source}")]
     Listen {

@@ -178,7 +178,7 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
 
 /// The response on a connection that exceeds the limit.
 fn too_many_connections() -> Reply {
-    let text = "this listener has reached its limit of connections (General.Limits.Connections)";
+    let text = "this listener has reached its connection limit (General.Limits.Connections)";
     codec::refusal(&Status::unavailable(text), Call::unseen()).map(Either::Left)
 }
 

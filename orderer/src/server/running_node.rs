@@ -124,9 +124,9 @@ fn describe_cluster(cluster: &ClusterStatus) -> String {
 
 fn log_reload<E: std::fmt::Display>(component: &str, outcome: Result<(), E>) {
     match outcome {
-        Ok(()) => tracing::info!(target: LOGGER, "TLS files of {component} were reloaded"),
+        Ok(()) => tracing::info!(target: LOGGER, "TLS files for {component} were reloaded"),
         Err(error) => {
-            tracing::error!(target: LOGGER, "TLS files of {component} were not reloaded and the old files remain in use: {error}");
+            tracing::error!(target: LOGGER, "TLS files for {component} could not be reloaded; the old files remain in use: {error}");
         }
     }
 }

@@ -33,7 +33,7 @@ pub async fn drain(
             .await
             .is_err()
         {
-            tracing::warn!(target: LOGGER, "chains did not stop within {CHAINS_TIMEOUT:?}; stopping without them");
+            tracing::warn!(target: LOGGER, "chains did not stop within {CHAINS_TIMEOUT:?}; continuing shutdown");
         }
         stopping.send_replace(true);
         stop.cancel();

@@ -143,7 +143,7 @@ impl SignalLoop {
     fn end(&self, number: i32, name: &str) {
         tracing::info!(target: LOGGER, "Received signal: {number} ({name})");
         if self.end.send_replace(true) {
-            tracing::warn!(target: LOGGER, "second signal: stopping immediately");
+            tracing::warn!(target: LOGGER, "received a second signal; stopping immediately");
             std::process::exit(KILLED_STATUS + number);
         }
     }

@@ -20,7 +20,7 @@ pub fn exposed_keys(config: &Config) -> Vec<String> {
     let open = private_keys(config).into_iter().filter(|file| others_read(file));
     let open = open.map(|file| {
         format!(
-            "the private key {} is readable by other users: chmod 600",
+            "the private key {} is readable by other users; restrict access with chmod 600",
             file.display()
         )
     });

@@ -38,7 +38,7 @@ impl LostSpans {
     pub(super) fn add(&self, count: usize, reason: &str) {
         if let Some(suppressed) = self.0.admit((), Instant::now()) {
             let more = suppressed_note(suppressed);
-            tracing::warn!(target: LOGGER, "{count} spans were not sent to the collector: {reason}{more}");
+            tracing::warn!(target: LOGGER, "failed to export {count} spans to the collector: {reason}{more}");
         }
     }
 }

@@ -70,9 +70,9 @@ struct Shared {
 pub enum EnvelopeLost {
     #[error(transparent)]
     Ticket(#[from] consensus::TicketError),
-    #[error("the chain is gone")]
+    #[error("the chain has stopped")]
     ChainGone,
-    #[error("no outcome within {TRACE_TIME_MAX:?}")]
+    #[error("timed out after {TRACE_TIME_MAX:?} waiting for the ordering result")]
     Timeout,
 }
 

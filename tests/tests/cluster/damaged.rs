@@ -130,7 +130,7 @@ pub(crate) async fn channel_only_in_raft_log_is_reported_and_rejoinable() {
 
 async fn reports_loss_and_rejoins(mut cluster: Cluster, oracle: &Oracle) {
     cluster.launch(&[DAMAGED]);
-    let is_told = |reason: &String| reason.contains("are gone from this node's disk");
+    let is_told = |reason: &String| reason.contains("are missing from this node's disk");
     cluster
         .until_info(DAMAGED, "the loss", |info| {
             info.reason.as_ref().is_some_and(is_told)

@@ -114,7 +114,7 @@ pub(crate) async fn second_signal_stops_the_node_immediately() {
     assert_eq!(status.code(), Some(143), "{status}");
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
     let log = cluster.members[leader].node.stderr();
-    assert!(log.contains("second signal: stopping immediately"), "{log}");
+    assert!(log.contains("second signal; stopping immediately"), "{log}");
     for node in others {
         cluster.members[node].node.resume();
     }

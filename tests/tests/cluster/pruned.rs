@@ -84,7 +84,7 @@ async fn goes_on_with_archives(spec: ClusterSpec) {
     if is_bft {
         cluster.grow(0, 8, &oracle).await;
         let pruned = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
-        assert_has(&ended_with(0, &pruned), "keeps its newest 16 MB");
+        assert_has(&ended_with(0, &pruned), "retains the latest 16 MB");
         assert_eq!(cluster.until_pruned(0, 0).await.first_block, 0);
         cluster.outgrow_bft_history(0, &oracle).await;
     }
@@ -144,7 +144,7 @@ pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
         "cannot list fixture/ in the archive",
     );
     let refused = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
-    assert_has(&ended_with(1, &refused), "blocks stay on the disk");
+    assert_has(&ended_with(1, &refused), "blocks remain on disk");
 
     fs::rename(&away, archive(&cluster, 0)).expect("moved");
     ended_with(0, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
@@ -335,7 +335,7 @@ pub(crate) async fn absent_member_delays_pruning_and_is_reported() {
     });
     assert!(said.await.first_block <= 21 - 8);
     let absent = format!(
-        "{} does not respond, so blocks",
+        "{} is not responding, so blocks",
         cluster.members[2].addresses().cluster
     );
     assert_has(&cluster.channel_info(0, cluster.channel()), &absent);

@@ -34,7 +34,7 @@ async fn with_new_files() -> (Cluster, Arc<Oracle>) {
         cluster.members[node].install(&cluster.second_tls_files(node));
     }
     for node in ALL {
-        let read = "TLS files of block requests to other orderers were reloaded";
+        let read = "TLS files for block requests to other orderers were reloaded";
         cluster.members[node].node.wait_for(read, TIMEOUT);
     }
     (cluster, oracle)

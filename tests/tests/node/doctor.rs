@@ -282,7 +282,9 @@ fn stopped_bft_member_reports_wrong_msp_id_and_key() {
         (
             "LOCALMSPDIR",
             msp(cluster.node_msp(1)),
-            format!("this node listens as consenter {own}, but has the enrolment key of {other}"),
+            format!(
+                "this node listens on the address of consenter {own}, but has the enrolment key of {other}"
+            ),
         ),
         (
             "LOCALMSPDIR",
@@ -383,7 +385,7 @@ async fn startup_failure_is_reported_with_cause_and_advice() {
     assert_eq!(output.status.code(), Some(2), "{shown}");
     let pair = finding(
         &shown,
-        "PROBLEM  settings: TLS of the general listener: certificate ",
+        "PROBLEM  settings: invalid TLS configuration for the general listener: certificate ",
     );
     assert!(
         pair.contains("next: install a matching certificate and key"),

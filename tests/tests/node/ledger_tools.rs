@@ -140,7 +140,7 @@ fn running_nodes_folder_can_be_verified_and_copied() {
     assert_eq!(seen, runtime().block_on(height(&network)));
     let said = ended(&ledger(&folder, &["verify"]), 0);
     assert!(
-        said.contains("a node is running on") && said.contains("everything is sound"),
+        said.contains("a node is running on") && said.contains("no problems found"),
         "{said}"
     );
     let copy = folder.join("copy");
@@ -393,10 +393,7 @@ fn pending_fabric_join_is_reported_for_rejoining() {
     fs::write(reference.join("index/CURRENT"), b"MANIFEST-000001\n").expect("written");
     let import = ["import", "--fabric", path(&reference)];
     let said = ended(&ledger(&folder, &import), 1);
-    assert!(
-        said.contains("is not the data folder of a Fabric orderer"),
-        "{said}"
-    );
+    assert!(said.contains("is not a Fabric orderer data folder"), "{said}");
     // One of the channels has an empty block file.
     fs::create_dir(reference.join("chains/begun")).expect("made");
     fs::write(reference.join("chains/begun/blockfile_000000"), b"").expect("written");
@@ -453,7 +450,7 @@ fn invalid_operations_exit_with_code_1() {
         ),
         (
             &["import", "--fabric", "empty", "--location", "empty"],
-            "is not the data folder of a Fabric orderer",
+            "is not a Fabric orderer data folder",
         ),
         (
             &["import", "--fabric", "empty", "--all-stopped-at", "ch1"],

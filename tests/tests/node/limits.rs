@@ -122,7 +122,7 @@ async fn excess_connections_are_rejected_and_freed_slots_reused() {
     let outcome = third.send(Rpc::Broadcast, call.clone()).await;
     outcome.assert(
         Code::Unavailable,
-        "this listener has reached its limit of connections (General.Limits.Connections)",
+        "this listener has reached its connection limit (General.Limits.Connections)",
     );
     let outcome = first.send(Rpc::Broadcast, call.clone()).await;
     outcome.assert(Code::Ok, "");

@@ -241,10 +241,10 @@ fn absent_tls_files_are_not_mentioned() {
     node.set_variable("ORDERER_OPERATIONS_TLS_ENABLED", "false");
     node.start();
     node.reload();
-    let last = "TLS files of block requests to other orderers were reloaded";
+    let last = "TLS files for block requests to other orderers were reloaded";
     node.wait_for(last, TIMEOUT);
     let log = node.log();
-    assert!(!log.contains("TLS files of the operations listener"), "{log}");
+    assert!(!log.contains("TLS files for the operations listener"), "{log}");
 }
 
 #[test]
@@ -254,7 +254,7 @@ fn sighup_reloads_tls_files() {
     network.node.reload();
     network
         .node
-        .wait_for("TLS files of the operations listener were reloaded", TIMEOUT);
+        .wait_for("TLS files for the operations listener were reloaded", TIMEOUT);
 }
 
 /// Starts a node with one healthy channel and one whose last block was truncated while the node was down.

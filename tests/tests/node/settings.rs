@@ -441,7 +441,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     replace(&world, &other);
     let told = |text: &str| node.stderr().contains(text);
     until("the operations listener has the new files", TIMEOUT, || {
-        told("TLS files of the operations listener were reloaded")
+        told("TLS files for the operations listener were reloaded")
     })
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
@@ -464,7 +464,7 @@ async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     let junk = "-----BEGIN PRIVATE KEY-----\nbm8ga2V5IGF0IGFsbA==\n-----END PRIVATE KEY-----\n";
     fs::write(world.tls().join("server.key"), junk).expect("written");
     until("the bad key is told", TIMEOUT, || {
-        told("TLS files of the general listener were not reloaded and the old files remain in use")
+        told("TLS files for the general listener could not be reloaded; the old files remain in use")
     })
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
@@ -491,7 +491,7 @@ async fn most_verbose_log_contains_no_secrets() {
     node.start();
     assert_serves(&world, &listeners).await;
     node.reload();
-    node.wait_for("TLS files of the operations listener were reloaded", TIMEOUT);
+    node.wait_for("TLS files for the operations listener were reloaded", TIMEOUT);
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
     let printed = node.stderr();

@@ -170,7 +170,7 @@ async fn hanging_collector_does_not_slow_ordering() {
         cluster.orders(&[0], &oracle).await;
         assert!(one.elapsed() < Duration::from_secs(2), "{:?}", one.elapsed());
     }
-    let told = "spans were not sent to the collector: http://127.0.0.1:";
+    let told = "spans to the collector: http://127.0.0.1:";
     cluster.members[0].node.wait_for(told, TIMEOUT);
     cluster.members[0].node.terminate();
     let status = cluster.members[0].node.wait_for_end(TIMEOUT);

@@ -77,7 +77,7 @@ pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
     fs::remove_file(&fillers[0]).expect("removed");
     network
         .node
-        .wait_for("intake resumes: enough disk space", TIMEOUT);
+        .wait_for("intake resumed: enough disk space", TIMEOUT);
     orders(&network.connect().await, &network.signer()).await;
     assert!(!network.node.stderr().contains(PAUSED), "no write ever failed");
 }
@@ -100,7 +100,7 @@ async fn assert_refused_for_room(network: &Network) {
 
 fn assert_says_no_room(info: &str) {
     assert!(
-        info.starts_with("intake is paused: ") && info.contains("less than General.DiskGuard.MinFree, 20 MB"),
+        info.starts_with("intake is paused: ") && info.contains("below General.DiskGuard.MinFree (20 MB)"),
         "{info}"
     );
 }
@@ -169,7 +169,7 @@ pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
     fs::remove_file(&filler).expect("removed");
     cluster.members[full]
         .node
-        .wait_for("intake resumes: enough disk space", TIMEOUT);
+        .wait_for("intake resumed: enough disk space", TIMEOUT);
     all_agree(&cluster, &oracle, load).await;
     let is_paused = |member: &Member| member.node.stderr().contains(PAUSED);
     assert!(!cluster.members.iter().any(is_paused), "no write ever failed");
@@ -236,7 +236,7 @@ pub(crate) async fn full_disk_pauses_intake_until_space_is_freed() {
 /// Asserts that submissions are rejected with the reason, once a first submission has hit the full disk.
 async fn assert_paused(network: &Network) {
     let signer = network.signer();
-    let text = "intake is paused: the disk of this node is full";
+    let text = "intake is paused: this node's disk is full";
     let options = BroadcastOptions {
         acknowledge: Some(Acknowledge::Accepted),
         ..BroadcastOptions::default()

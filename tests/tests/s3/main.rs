@@ -123,7 +123,7 @@ async fn wrong_settings_are_reported_and_new_prefix_stops_pruning() {
         (
             "AWS_REGION",
             "us-east-1",
-            "the archive has the objects of the pruned channel",
+            "the archive contains the pruned blocks of channel",
         ),
         (
             "AWS_SECRET_ACCESS_KEY",

@@ -111,7 +111,7 @@ fn unreadable_duplicate_or_batched_config_requests_are_rejected() {
     );
     // A config envelope without its config update.
     assert_eq!(refused(vec![config]), "cannot decode the identity of request 0");
-    assert_eq!(refused(Vec::new()), "block has no data entry");
+    assert_eq!(refused(Vec::new()), "block has no data entries");
     assert_eq!(
         refused(vec![Bytes::new(); 100]),
         "cannot decode the proposal's data"

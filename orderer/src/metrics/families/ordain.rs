@@ -64,8 +64,8 @@ impl ChannelFamilies {
         Self {
             lag: registry.gauges(
                 "ordain.channel_lag_blocks",
-                "Number of blocks that this node is behind: committed but not yet durable, or reported by an \
-                 orderer that it fetches from.",
+                "Number of blocks by which this node lags: blocks that are committed but not yet durable, or \
+                 reported by a source orderer but not yet fetched.",
                 CHANNEL,
             ),
             leader_id: registry.gauges(
@@ -73,7 +73,11 @@ impl ChannelFamilies {
                 "Raft id of the current leader, or 0 if there is none.",
                 CHANNEL,
             ),
-            term: registry.gauges("ordain.raft_term", "Current Raft term; increases with each election.", CHANNEL),
+            term: registry.gauges(
+                "ordain.raft_term",
+                "Current Raft term; increases with each election.",
+                CHANNEL,
+            ),
             quorum_have: registry.gauges(
                 "ordain.raft_quorum_have",
                 "Number of consenters recently in contact with the leader; 0 without a leader.",
@@ -101,7 +105,8 @@ impl ChannelFamilies {
             ),
             first_block: registry.gauges(
                 "ordain.ledger_first_block",
-                "First block from which the ledger on disk is complete; 0 unless the channel was pruned or joined late.",
+                "Number of the first block in the contiguous ledger on disk; 0 unless the channel was pruned \
+                 or joined at a later block.",
                 CHANNEL,
             ),
             archived_height: registry.gauges(
@@ -135,7 +140,11 @@ impl ChannelFamilies {
                 "Number of envelopes accepted by this node that are not in a block yet.",
                 CHANNEL,
             ),
-            pending_bytes: registry.gauges("ordain.chain_pending_bytes", "Total size of the pending envelopes, in bytes.", CHANNEL),
+            pending_bytes: registry.gauges(
+                "ordain.chain_pending_bytes",
+                "Total size of the pending envelopes, in bytes.",
+                CHANNEL,
+            ),
         }
     }
 }
@@ -180,7 +189,7 @@ impl EnvelopeFamilies {
             ),
             refused: registry.counters(
                 "ordain.refused_count",
-                "Number of rejected envelopes, by reason. Channels that this node does not have are labelled unknown.",
+                "Number of rejected envelopes, by reason. Channels that do not exist on this node are labelled unknown.",
                 &["channel", "reason"],
             ),
         }
@@ -261,7 +270,7 @@ impl HostFamilies {
             ),
             certificate_days: registry.gauges(
                 "ordain.certificate_days_left",
-                "Days until this node's certificate for the role expires; negative after expiry.",
+                "Days until this node's certificate expires, by role; negative after expiry.",
                 &["role"],
             ),
             hsm_sign_time: registry.histogram(

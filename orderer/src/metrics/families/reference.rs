@@ -28,7 +28,7 @@ impl Broadcast {
         Self {
             processed: registry.counters(
                 "broadcast.processed_count",
-                "Number of envelopes processed. Channels that this node does not have are labelled unknown.",
+                "Number of envelopes processed. Channels that do not exist on this node are labelled unknown.",
                 labels,
             ),
             validate: registry.histograms(
@@ -179,7 +179,8 @@ impl Consensus {
         Self {
             fill: registry.histograms(
                 "blockcutter.block_fill_duration",
-                "Seconds from the first envelope of a block to its cut, on the node that cuts it.",
+                "Time from the arrival of a block's first envelope until the block is cut, in seconds. \
+                 Recorded on the node that cuts the block.",
                 CHANNEL,
                 DEFAULT_BOUNDS,
             ),
@@ -200,7 +201,7 @@ impl Consensus {
             ),
             is_leader: registry.gauges(
                 "consensus.etcdraft.is_leader",
-                "1 if this node leads the channel, else 0.",
+                "1 if this node is the channel's leader, else 0.",
                 CHANNEL,
             ),
             snapshot_block: registry.gauges(
@@ -268,12 +269,12 @@ impl Bft {
             ),
             is_leader: registry.gauges(
                 "consensus.BFT.is_leader",
-                "1 if this node leads the BFT channel, else 0.",
+                "1 if this node is the BFT channel's leader, else 0.",
                 CHANNEL,
             ),
             leader_id: registry.gauges(
                 "consensus.BFT.leader_id",
-                "Id of the consenter that leads the BFT channel; 0 if none does.",
+                "Id of the BFT channel's current leader, or 0 if there is none.",
                 CHANNEL,
             ),
         }
@@ -342,12 +343,12 @@ impl Logging {
         Self {
             checked: registry.counters(
                 "logging.entries_checked",
-                "Number of log entries that passed the logging spec.",
+                "Number of log entries enabled by the logging spec.",
                 &["level"],
             ),
             written: registry.counters(
                 "logging.entries_written",
-                "Log entries that were written.",
+                "Number of log entries written.",
                 &["level"],
             ),
         }

@@ -35,12 +35,12 @@ const GAUGES: [(&str, &str, Read); 10] = [
     ),
     (
         "consensus.smartbft.view_proposal_sequence",
-        "The next sequence to decide.",
+        "Sequence number of the next proposal to be decided.",
         |state| state.sequence,
     ),
     (
         "consensus.smartbft.view_decisions",
-        "Blocks decided in the view.",
+        "Number of blocks decided in the current view.",
         |state| state.decisions,
     ),
     (
@@ -50,7 +50,7 @@ const GAUGES: [(&str, &str, Read); 10] = [
     ),
     (
         "consensus.smartbft.view_count_txs_in_batch",
-        "Envelopes in the newest proposal.",
+        "Number of envelopes in the latest proposal.",
         |state| state.proposed,
     ),
     (
@@ -93,7 +93,7 @@ const COUNTERS: [(&str, &str, Read); 8] = [
     ),
     (
         "consensus.smartbft.consensus_reconfig",
-        "Config blocks that changed members or options.",
+        "Number of config blocks that changed the membership or consensus options.",
         |state| state.counts.reconfigured,
     ),
     (
@@ -166,7 +166,7 @@ impl SmartBft {
             ),
             is_blacklisted: registry.gauges(
                 "consensus.smartbft.node_id_in_blacklist",
-                "Always 0, for each member.",
+                "Always 0: no member is ever blacklisted.",
                 &["channel", "blackid"],
             ),
             log_files: registry.gauges(

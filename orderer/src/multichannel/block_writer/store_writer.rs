@@ -171,7 +171,9 @@ impl StoreWriter {
                 (Some(reason), _) => Err(reason.clone()),
                 (None, Draft::Sealed(block)) => Ok(block),
                 (None, Draft::Unsigned(block)) => {
-                    let signature = signatures.next().expect("a signature for each message");
+                    let signature = signatures
+                        .next()
+                        .expect("the signer returns one signature per message");
                     block.seal(signature).map_err(|error| error.to_string())
                 }
             };
@@ -234,7 +236,10 @@ impl StoreWriter {
     /// Validates a config block against the preceding config. A failure indicates a fork or a bug.
     fn next_config(&self, block: &Block) -> Result<Arc<Bundle>, WriteError> {
         let Some(newest) = &self.newest else {
-            return Err(write_error(number_of(block), "the block has no preceding config"));
+            return Err(write_error(
+                number_of(block),
+                "no config block precedes this block",
+            ));
         };
         refused::validate(newest.bundle(), self.last_config, block)
             .map(Arc::new)

@@ -144,7 +144,7 @@ impl ChainSupport {
     ) -> Arc<Self> {
         let view = View::open(&channel, reader, node).map(|(view, _)| view);
         if let Err(error) = &view {
-            tracing::warn!(target: LOGGER, "channel {channel} cannot be read: {error}");
+            tracing::warn!(target: LOGGER, "cannot read channel {channel}: {error}");
         }
         Self::readable(channel, node, view.ok(), &reason.to_string())
     }

@@ -175,7 +175,10 @@ impl ChannelLedger {
         // A genesis block links to nothing.
         let links = previous == tip.hash || tip.height == Height::EMPTY;
         if found != number || !links {
-            let reason = format!("block {found} does not follow the tip of height {}", tip.height);
+            let reason = format!(
+                "block {found} does not extend the ledger at height {}",
+                tip.height
+            );
             return Err(WriteError { number, reason });
         }
         *tip = Tip {

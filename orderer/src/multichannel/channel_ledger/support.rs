@@ -58,8 +58,8 @@ impl ChannelLedger {
             return Ok(true);
         }
         Err(refused(format!(
-            "the consenters have decided on a block with hash {}, and the ledger has one with hash {}; next: \
-             compare with other nodes, and rebuild the node that has the wrong block \
+            "the consenters decided on a block with hash {}, but the block in the ledger has hash {}; next: \
+             compare the block across nodes, and rebuild the node that has the wrong block \
              (docs/operating/recover.md)",
             hex::encode(decided),
             hex::encode(own)

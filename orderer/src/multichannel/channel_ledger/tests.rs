@@ -106,7 +106,7 @@ async fn different_block_with_same_number_is_an_error() {
         other.header.as_mut().unwrap().data_hash = Bytes::from_static(&[7; 32]);
         let error = ledger.append_block(other).await.unwrap_err();
         assert_eq!(error.number, BlockNumber(u64::from(number)));
-        assert!(error.reason.contains("the consenters have decided on"), "{error}");
+        assert!(error.reason.contains("the consenters decided on"), "{error}");
     }
     ledger.append_block(bft_block(1, 3)).await.unwrap();
 }

@@ -35,7 +35,7 @@ pub struct Enqueued {
 enum NotEnqueued {
     #[error(transparent)]
     Chain(EnqueueError),
-    #[error("intake is paused: the disk of this node is full")]
+    #[error("intake is paused: this node's disk is full")]
     DiskFull,
     #[error("intake is paused: {0}")]
     Hsm(SignError),

@@ -31,13 +31,13 @@ pub struct Intake {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckError {
     /// A check panicked. Contains the panic message.
-    #[error("internal error while checking: {0}")]
+    #[error("internal error while validating the envelope: {0}")]
     Panicked(String),
     /// The checker returned no result, which is a bug.
     #[error("internal error: validation returned no result for the envelope")]
     NoVerdict,
     /// The pool's threads have exited.
-    #[error("the checking threads have stopped")]
+    #[error("the validation threads have stopped")]
     Stopped,
 }
 
@@ -269,7 +269,10 @@ mod tests {
         let results: Vec<_> = results.collect();
         assert_eq!(results[0], Ok(vec!["a".to_owned()]));
         let error = results[1].as_ref().unwrap_err();
-        assert!(error.starts_with("internal error while checking: "), "{error}");
+        assert!(
+            error.starts_with("internal error while validating the envelope: "),
+            "{error}"
+        );
         assert_eq!(results[2], Ok(vec!["b".to_owned()]));
     }
 

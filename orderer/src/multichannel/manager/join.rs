@@ -106,8 +106,7 @@ impl Manager {
     fn join_at_tip(&self, name: &ChannelId, recent: &RecentBlocks) -> Result<JoinedChannel, JoinError> {
         let role = self.node.role(&recent.config).map_err(JoinError::refused)?;
         if role == ConfiguredRole::Alone {
-            let reason =
-                "cannot join a solo channel at a recent block: two nodes would order it independently";
+            let reason = "cannot join a solo channel at a recent block: two nodes would order the channel independently";
             return Err(JoinError::refused(reason));
         }
         let (single, consecutive) = recent.split();

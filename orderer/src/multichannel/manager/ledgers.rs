@@ -42,8 +42,8 @@ impl Manager {
                 continue;
             }
             let reason = format!(
-                "its {blocks} are gone from this node's disk{NEXT}rejoin the channel on this node with any \
-                 of its config blocks: ordain channel join"
+                "the channel's {blocks} are missing from this node's disk{NEXT}rejoin the channel on this \
+                 node with any of its config blocks: ordain channel join"
             );
             self.keep(&ChainSupport::quarantined(channel.clone(), &self.node, &reason));
             self.lost.lock().insert(channel);
@@ -97,14 +97,15 @@ impl Manager {
         if let Some(block) = self.config_of_others(channel) {
             tracing::error!(
                 target: LOGGER,
-                "channel {channel}: its blocks are gone from this node's disk; joining again with its newest config block"
+                "channel {channel}: the blocks are missing from this node's disk; rejoining with the latest \
+                 config block"
             );
             return Some(self.join_again(channel, block));
         }
         if self.ledgers.config_copy(channel).is_some() {
             let reason = format!(
-                "its blocks are gone from this node's disk, and no other node has them{NEXT}restore them from a backup: \
-                 docs/operating/recover.md#damaged-blocks"
+                "the channel's blocks are missing from this node's disk, and no other node has \
+                 them{NEXT}restore them from a backup: docs/operating/recover.md#damaged-blocks"
             );
             return Some(ChainSupport::quarantined(channel.clone(), &self.node, &reason));
         }

@@ -70,7 +70,7 @@ impl Manager {
             .is_err()
         {
             // The channel may be waiting for disk space, which this removal frees.
-            tracing::warn!(target: LOGGER, "channel {name} did not stop in time, and is removed anyway");
+            tracing::warn!(target: LOGGER, "channel {name} did not stop in time; removing it anyway");
             channel.abandon_writes();
         }
         let manager = Arc::clone(self);

@@ -33,7 +33,7 @@ pub enum OpenError {
     #[error(transparent)]
     Ledgers(#[from] FactoryError),
     /// The folder containing the join files cannot be used.
-    #[error("cannot use the join files in {location}: {source}")]
+    #[error("cannot access the join files in {location}: {source}")]
     Joins {
         /// The data folder.
         location: String,
@@ -139,7 +139,7 @@ impl Manager {
             Err(JoinError::InvalidBlock(reason)) if self.ledgers.channels().contains(&channel) => {
                 tracing::warn!(
                     target: LOGGER,
-                    "channel {channel}: its file in pendingops/join is damaged, and can be deleted: {reason}"
+                    "channel {channel}: the join file in pendingops/join is corrupt and can be deleted: {reason}"
                 );
                 self.open_ledger(&channel)
             }
@@ -195,8 +195,7 @@ fn log_index(state: &IndexState) {
             tracing::warn!(target: LOGGER, "the block index was rebuilt from the blocks: {reason}");
         }
         IndexState::InMemory { reason } => {
-            tracing::warn!(target: LOGGER, "the block index is kept in memory only, so each start reads all blocks: \
-                                            {reason}");
+            tracing::warn!(target: LOGGER, "the block index is kept in memory only, so all blocks are read on every startup: {reason}");
         }
     }
 }

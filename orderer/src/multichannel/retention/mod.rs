@@ -294,15 +294,16 @@ impl ChannelRetention {
 fn audit_advice(error: &AuditError) -> &'static str {
     match error {
         AuditError::OtherArchive { .. } | AuditError::NothingToAdopt { .. } | AuditError::NotSet { .. } => {
-            "nothing is pruned until you mount the archive's disk or correct FileLedger.Archive. If the change is intended, run \
-             ordain channel accept-archive"
+            "pruning is suspended until you mount the archive's disk or correct FileLedger.Archive. If the \
+             change is intended, run ordain channel accept-archive"
         }
         AuditError::Incomplete { .. } => {
-            "nothing is pruned until the objects in FileLedger.Archive are readable again, or you give them up with ordain channel \
-             accept-archive: docs/operating/retention.md#when-the-archive-fails"
+            "pruning is suspended until the objects in FileLedger.Archive are readable again, or you accept \
+             their loss with ordain channel accept-archive: \
+             docs/operating/retention.md#when-the-archive-fails"
         }
         AuditError::Record { .. } => {
-            "check FileLedger.Archive, then run ordain channel accept-archive, which writes the file again"
+            "check FileLedger.Archive, then run ordain channel accept-archive to recreate the file"
         }
     }
 }

@@ -69,10 +69,12 @@ pub(super) fn may_go(
 fn in_words(other: &Consenter, window: Window) -> String {
     let Consenter { address, height, .. } = other;
     if other.answers {
-        format!("{address} has only {height} blocks, so the blocks that it lacks are kept")
+        format!("{address} has only {height} blocks, so the blocks that it still needs are retained")
     } else {
         let limit = window.doubled();
-        format!("{address} does not respond, so blocks that it may lack are kept within {limit}")
+        format!(
+            "{address} is not responding, so blocks that it may still need are retained, up to a limit of {limit}"
+        )
     }
 }
 
@@ -131,7 +133,7 @@ mod tests {
         assert!(named.unwrap().starts_with("o2:7050 has only 29 blocks"));
         let (count, named) = may_go(&[other(29, false)]);
         assert_eq!(count, 6);
-        assert!(named.unwrap().starts_with("o2:7050 does not respond"));
+        assert!(named.unwrap().starts_with("o2:7050 is not responding"));
         assert_eq!(may_go(&[other(75, false)]).0, 7);
     }
 }

@@ -55,22 +55,23 @@ pub struct PruneReport {
 #[derive(Debug, thiserror::Error)]
 pub enum PruneError {
     #[error(
-        "the node keeps all blocks (FileLedger.Retain){NEXT}select the blocks to prune with --older-than"
+        "the node is configured to retain all blocks (FileLedger.Retain){NEXT}select the blocks to prune \
+         with --older-than"
     )]
     NoWindow,
     #[error("cannot prune: the channel is not healthy on this node")]
     Stopped,
-    #[error("the node is busy with its archive{NEXT}try again later")]
+    #[error("another archive operation is in progress{NEXT}try again later")]
     Busy,
     #[error(
-        "blocks {} to {} are not pruned: the node has no archive, and no other orderer serves them{NEXT}set \
-         FileLedger.Archive, or give them up with ordain channel prune --last-copy",
+        "cannot prune blocks {} to {}: the node has no archive, and no other orderer serves them{NEXT}set \
+         FileLedger.Archive, or delete them permanently with ordain channel prune --last-copy",
         .0.first,
         .0.end.0.saturating_sub(1)
     )]
     LastCopy(Segment),
     #[error(
-        "{0}{NEXT}blocks stay on the disk until the archive (FileLedger.Archive) has them: \
+        "{0}{NEXT}blocks remain on disk until they are archived (FileLedger.Archive): \
          docs/operating/retention.md#when-the-archive-fails"
     )]
     Archive(#[source] ArchiveError),
@@ -145,7 +146,9 @@ impl Pruning {
         if is_history_due {
             report.held_back.get_or_insert_with(|| {
                 let megabytes = HISTORY_BYTES >> 20;
-                format!("a BFT channel keeps its newest {megabytes} MB of blocks, to recognise duplicate envelopes")
+                format!(
+                    "a BFT channel retains the latest {megabytes} MB of blocks to detect duplicate envelopes"
+                )
             });
         }
         Ok(report)
@@ -235,8 +238,8 @@ impl Pruning {
         }
         if report.first > from && !request.is_dry_run {
             let (channel, last) = (self.view.reader().channel(), report.first.0 - 1);
-            let copy = report.copy.as_deref().unwrap_or("nobody");
-            tracing::info!(target: LOGGER, "channel {channel}: pruned blocks {from} to {last}; {copy} has them");
+            let copy = report.copy.as_deref().unwrap_or("none");
+            tracing::info!(target: LOGGER, "channel {channel}: pruned blocks {from} to {last}; remaining copy: {copy}");
         }
         Ok(report)
     }

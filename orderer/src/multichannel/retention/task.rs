@@ -129,10 +129,10 @@ impl ChannelRetention {
         }
         let was_stalled = state.trouble.is_some() || state.logged_audit.is_some();
         if was_stalled && trouble.is_none() && audit.is_none() {
-            tracing::info!(target: LOGGER, "channel {channel}: archiving and pruning resume");
+            tracing::info!(target: LOGGER, "channel {channel}: archiving and pruning resumed");
         }
         if let (None, Some(held_back)) = (&state.held_back, &held_back) {
-            tracing::warn!(target: LOGGER, "channel {channel}: pruning is held back: {held_back}");
+            tracing::warn!(target: LOGGER, "channel {channel}: pruning is deferred: {held_back}");
         }
         (state.held_back, state.trouble, state.logged_audit) = (held_back, trouble, audit);
     }

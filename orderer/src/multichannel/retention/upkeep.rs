@@ -41,7 +41,7 @@ pub(super) struct RestoreFailure {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RestoreError {
-    #[error("no other node has the channel")]
+    #[error("no other node serves this channel")]
     NoOthers,
     #[error("the hash of the block before block {0} is unknown")]
     NoLink(BlockNumber),
@@ -98,8 +98,9 @@ impl Pruning {
             let channel = reader.channel();
             tracing::warn!(
                 target: LOGGER,
-                "channel {channel}: adopted an archive without {assumed}. That is expected after a join with --recent, or after \
-                 pruning without an archive; otherwise their objects are lost, and the node will not report or restore them"
+                "channel {channel}: adopted an archive that does not contain {assumed}. This is expected \
+                 after joining with --recent or pruning without an archive; otherwise the archived objects \
+                 were lost, and the node will not report or restore them"
             );
         }
         let mut faulty = archive.faulty();

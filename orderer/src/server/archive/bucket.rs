@@ -147,7 +147,7 @@ impl Bucket {
             }
             Err(_) => {
                 let text = format!(
-                    "no response within {seconds} s; check {} and the network",
+                    "request timed out after {seconds} s; check {} and the network",
                     self.endpoint
                 );
                 Err(io::Error::new(ErrorKind::TimedOut, text))
@@ -177,13 +177,13 @@ impl Bucket {
             _ if is_untrusted => (
                 ErrorKind::ConnectionRefused,
                 format!(
-                    "; check the host in {}, or set {} to the file of the server's CA",
+                    "; check the host in {}, or set {} to the path of the server's CA certificate",
                     self.endpoint, names.ca_bundle
                 ),
             ),
             _ if http.is_some_and(|http| http.kind() == HttpErrorKind::Connect) => (
                 ErrorKind::ConnectionRefused,
-                format!("; check scheme, host and port in {}", self.endpoint),
+                format!("; check the scheme, host and port in {}", self.endpoint),
             ),
             _ => (ErrorKind::Other, String::new()),
         };

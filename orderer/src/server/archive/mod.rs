@@ -33,7 +33,7 @@ pub enum OpenError {
     CaBundle { file: PathBuf, source: io::Error },
     #[error("invalid prefix: {0}")]
     Prefix(#[from] object_store::path::Error),
-    #[error("{source}; check the variables {prefix}*")]
+    #[error("{source}; check the {prefix}* environment variables")]
     Client {
         prefix: &'static str,
         source: object_store::Error,

@@ -21,7 +21,7 @@ const AWS_KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    #[error("is empty; set it, or remove it")]
+    #[error("is empty; set a value or unset the variable")]
     Empty,
     #[error("has leading or trailing whitespace, or a control character; remove it")]
     Whitespace,
@@ -189,7 +189,7 @@ fn with_ca_bundle(environment: &Environment) -> Result<ClientOptions, OpenError>
 fn read_certificates(file: &Path) -> io::Result<Vec<Certificate>> {
     let certificates = Certificate::from_pem_bundle(&std::fs::read(file)?).map_err(io::Error::other)?;
     if certificates.is_empty() {
-        return Err(io::Error::other("the file has no certificate in PEM format"));
+        return Err(io::Error::other("the file contains no PEM certificate"));
     }
     Ok(certificates)
 }

@@ -65,8 +65,8 @@ impl Guard {
     fn reason(&self, data_folder: &DataFolder) -> String {
         let megabytes = |bytes: u64| bytes >> 20;
         format!(
-            "{} MB are free on the disk of {} ({}), less than General.DiskGuard.MinFree, {} MB; intake resumes at {} \
-             MB",
+            "only {} MB free on the disk for {} ({}), below General.DiskGuard.MinFree ({} MB); intake will \
+             resume at {} MB",
             megabytes(data_folder.free_bytes),
             data_folder.key,
             data_folder.folder.display(),
@@ -125,8 +125,8 @@ mod tests {
     fn fullest_disk_decides_and_is_named() {
         let mut guard = guard();
         let step = guard.look(&data_folders(&[900, 42, 900]));
-        let text = "42 MB are free on the disk of Consensus.WALDir (/data), less than General.DiskGuard.MinFree, 100 \
-                    MB; intake resumes at 150 MB";
+        let text = "only 42 MB free on the disk for Consensus.WALDir (/data), below General.DiskGuard.MinFree (100 \
+                    MB); intake will resume at 150 MB";
         assert_eq!(step, GuardStep::Stop(text.to_owned()));
         assert_eq!(guard.look(&data_folders(&[149, 900, 900])), GuardStep::Nothing);
         assert_eq!(guard.look(&data_folders(&[150, 900, 900])), GuardStep::Resume);

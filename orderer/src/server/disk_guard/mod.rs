@@ -67,7 +67,7 @@ pub fn start(config: &Config, manager: &Arc<Manager>) {
         }
     };
     if let Err(error) = Task::permanent("disk-guard").spawn_thread(work) {
-        tracing::warn!(target: LOGGER, "disk guard could not start: {error}");
+        tracing::warn!(target: LOGGER, "cannot start the disk guard: {error}");
     }
 }
 
@@ -102,7 +102,7 @@ impl GuardTask {
             GuardStep::Resume => {
                 self.space.set_low(None);
                 self.stepped_aside = None;
-                tracing::info!(target: LOGGER, "intake resumes: enough disk space is available again");
+                tracing::info!(target: LOGGER, "intake resumed: enough disk space is available again");
             }
             GuardStep::Nothing => {}
         }

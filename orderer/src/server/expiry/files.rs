@@ -64,7 +64,7 @@ pub(super) fn outlived(shown: &OwnPairs) -> Vec<ExpiringCertificate> {
         .filter(|(_, pair)| pair.is_replaced_at_next_start())
         .filter_map(|(role, pair)| {
             let file = pair.files().certificate.display();
-            let place = format!("in use until the next start in place of {file}");
+            let place = format!("in use until the next restart instead of {file}");
             ExpiringCertificate::of(role, place, &pair.certificate())
         })
         .collect()

@@ -64,7 +64,7 @@ impl ExpiryWarnings {
             let days = left.as_secs() / DAY_SECONDS;
             let hours = left.as_secs() % DAY_SECONDS / 3600;
             format!(
-                "The {certificate} expires on {}: {days} days and {hours} hours are left",
+                "The {certificate} expires on {}, in {days} days and {hours} hours",
                 certificate.end()
             )
         })
@@ -108,16 +108,8 @@ mod tests {
         let hours: Vec<u64> = warned.iter().map(|(hour, _)| *hour).collect();
         let expected: Vec<u64> = (0..10).map(|day| 832 + 24 * day).collect();
         assert_eq!(hours, expected);
-        assert!(
-            warned[0].1.ends_with("7 days and 0 hours are left"),
-            "{}",
-            warned[0].1
-        );
-        assert!(
-            warned[6].1.ends_with("1 days and 0 hours are left"),
-            "{}",
-            warned[6].1
-        );
+        assert!(warned[0].1.ends_with("7 days and 0 hours"), "{}", warned[0].1);
+        assert!(warned[6].1.ends_with("1 days and 0 hours"), "{}", warned[6].1);
         assert!(
             warned[7].1.contains("expired on 1970-02-11T16:00:00Z"),
             "{}",

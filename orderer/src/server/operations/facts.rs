@@ -212,7 +212,7 @@ fn free_bytes_min(guard: Option<&DiskGuard>) -> u64 {
 /// have to wait.
 fn no_room(manager: &Manager) -> Option<String> {
     let space = &manager.node().space;
-    let full = "the disk is full: accepted envelopes wait until there is space";
+    let full = "the disk is full: accepted envelopes are queued until space is available";
     let guarded = space.low().map(|reason| reason.as_str().to_owned());
     guarded.or_else(|| space.is_full().then(|| full.to_owned()))
 }

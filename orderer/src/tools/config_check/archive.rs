@@ -31,10 +31,12 @@ pub(super) fn findings(location: &ArchiveLocation, data: &Path, environment: &En
         ArchiveLocation::Bucket { cloud, name, prefix } => {
             let bucket = Bucket::open(*cloud, name, prefix, environment).map_err(std::io::Error::other);
             match bucket.and_then(|bucket| bucket.probe()) {
-                Ok(()) => ok(format!("{KEY}: {location} responds, and accepts the credentials")),
+                Ok(()) => ok(format!(
+                    "{KEY}: {location} is reachable and accepts the credentials"
+                )),
                 Err(error) => warning(
                     Code::ArchiveUnusable,
-                    format!("{KEY}: nothing is archived or pruned: {error}"),
+                    format!("{KEY}: blocks cannot be archived or pruned: {error}"),
                 ),
             }
         }
@@ -52,7 +54,8 @@ fn try_folder(folder: &Path) -> Finding {
         return warning(
             Code::ArchiveUnusable,
             format!(
-                "{KEY}: {folder} does not exist, so nothing is archived or pruned; create it, or mount its disk"
+                "{KEY}: {folder} does not exist, so blocks cannot be archived or pruned; create the folder \
+                 or mount its disk"
             ),
         );
     }
@@ -63,8 +66,8 @@ fn try_folder(folder: &Path) -> Finding {
 /// The check never asks a metadata service for credentials: it may run on another machine than the node.
 fn not_tried(location: &ArchiveLocation, cloud: Cloud, environment: &Environment) -> Finding {
     let text = format!(
-        "{KEY}: {location} was not tried, since the environment has no credentials; the node will use the role of its machine, and \
-         ordain channel info shows whether that works"
+        "{KEY}: {location} was not checked because the environment has no credentials; the node will use the \
+         machine's instance role. Run ordain channel info to verify access"
     );
     if cloud == Cloud::S3
         && (archive::has_endpoint(cloud, environment) || environment.contains_key("AWS_PROFILE"))
@@ -87,11 +90,11 @@ fn audit_channels(archive: &Arc<Archive>, data: &Path) -> Vec<Finding> {
         let inspection = Inspection::open(RealDisk::existing(&entry.path()).ok()?).ok()?;
         (inspection.first() > BlockNumber::GENESIS).then(|| match audit(archive, &channel, &inspection) {
             Ok(()) => ok(format!(
-                "{KEY}: the archive has the objects of the pruned channel {channel}"
+                "{KEY}: the archive contains the pruned blocks of channel {channel}"
             )),
             Err(error) => warning(
                 Code::ArchiveUnusable,
-                format!("{KEY}: channel {channel} is not pruned further: {error}"),
+                format!("{KEY}: pruning of channel {channel} is suspended: {error}"),
             ),
         })
     });

@@ -33,7 +33,7 @@ const AFTER_HELP: &str = "\
 Reads orderer.yaml and the ORDERER_* variables as the node does at startup. Prints each effective setting and its
 origin: file and line, variable, default, or the setting that it is derived from. Then checks the startup
 requirements: files are readable, keys match their certificates, certificates are valid, folders are writable, and
-addresses belong to this machine. Signs once with an HSM, and sends requests to the archive. Prints no secrets and
+addresses belong to this machine. Tests signing with the HSM and access to the archive. Prints no secrets and
 changes nothing, so it can run while the node is running.
 
 Examples:
@@ -55,7 +55,7 @@ pub enum Command {
 /// Arguments of `orderer config check`.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Print one JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     json: bool,
 }

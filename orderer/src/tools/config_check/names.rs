@@ -19,8 +19,8 @@ pub(super) fn certificates_without_names(config: &Config) -> Vec<Finding> {
         warning(
             Code::CertificateWithoutNames,
             format!(
-                "TLS of the {listener} listener: {} is valid for no host: it has no subjectAltName, and clients ignore \
-             the common name",
+                "the TLS certificate of the {listener} listener, {}, is not valid for any host: it has no \
+                 subjectAltName, and clients ignore the common name",
                 file.display()
             ),
         )

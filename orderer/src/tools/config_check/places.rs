@@ -41,10 +41,13 @@ pub(super) fn folder(key: &str, folder: &Path) -> Finding {
     match writable {
         Err(error) => problem(
             Code::FolderUnusable,
-            format!("{key}: this user cannot write in {}: {error}", there.display()),
+            format!(
+                "{key}: the current user cannot write to {}: {error}",
+                there.display()
+            ),
         ),
         Ok(()) if there == folder => ok(format!("{key}: {shown} is writable")),
-        Ok(()) => ok(format!("{key}: the node would create {shown}")),
+        Ok(()) => ok(format!("{key}: {shown} will be created at startup")),
     }
 }
 
@@ -66,11 +69,14 @@ fn device(folder: &Path) -> Option<u64> {
 fn low_disk_warning(key: &str, folder: &Path, guard: &DiskGuard) -> Option<Finding> {
     let free = free_bytes(existing(folder)?).ok()?;
     (free < guard.resume_free_bytes).then(|| {
-        warning(Code::DiskLow, format!(
-            "{key}: {} MB are free there; below {} MB the node accepts no envelopes (General.DiskGuard.MinFree)",
-            free >> 20,
-            guard.min_free_bytes >> 20
-        ))
+        warning(
+            Code::DiskLow,
+            format!(
+                "{key}: only {} MB free; the node rejects envelopes below {} MB (General.DiskGuard.MinFree)",
+                free >> 20,
+                guard.min_free_bytes >> 20
+            ),
+        )
     })
 }
 
@@ -95,13 +101,13 @@ pub(in crate::tools) fn address(listener: &str, listen: &Listen) -> Finding {
         Ok(None) => {
             return problem(
                 Code::AddressUnresolved,
-                format!("the {listener} listener: {host} has no address"),
+                format!("the {listener} listener: {host} does not resolve to any address"),
             );
         }
         Err(error) => {
             return problem(
                 Code::AddressUnresolved,
-                format!("the {listener} listener: {host} cannot be resolved: {error}"),
+                format!("the {listener} listener: cannot resolve {host}: {error}"),
             );
         }
     };
@@ -110,7 +116,7 @@ pub(in crate::tools) fn address(listener: &str, listen: &Listen) -> Finding {
         Ok(_) => ok(free),
         Err(error) if error.kind() == ErrorKind::AddrInUse => warning(
             Code::PortInUse,
-            format!("the {listener} listener: {listen} is in use, as it should be while the node runs"),
+            format!("the {listener} listener: {listen} is in use, which is expected if the node is running"),
         ),
         // Without IPv6, fall back to all IPv4 interfaces, as the node does at startup.
         Err(_) if listen.is_wildcard() && TcpListener::bind(("0.0.0.0", port)).is_ok() => ok(free),

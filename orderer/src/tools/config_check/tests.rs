@@ -95,9 +95,9 @@ fn valid_configuration_passes_and_creates_nothing() {
     assert_told(
         &report,
         Severity::Ok,
-        "TLS of the general listener: certificate and key match",
+        "the TLS certificate and key of the general listener match",
     );
-    assert_told(&report, Severity::Ok, ": the node would create ");
+    assert_told(&report, Severity::Ok, " will be created at startup");
     let entries = fs::read_dir(world.path()).expect("a folder").count();
     assert_eq!(entries, 1, "orderer.yaml alone");
 }
@@ -283,7 +283,7 @@ fn startup_failures_are_detected_in_advance() {
         (
             "ORDERER_GENERAL_LISTENADDRESS",
             "no such host".to_owned(),
-            "cannot be resolved",
+            "cannot resolve",
         ),
         ("FABRIC_LOGGING_SPEC", "louder".to_owned(), "louder"),
     ] {

@@ -90,7 +90,7 @@ fn identity(config: &Config) -> Vec<Finding> {
     };
     let subject = identity.certificate().subject().to_owned();
     let mut findings = vec![ok(format!(
-        "General.LocalMSPDir: {subject} of {}, with its private key",
+        "General.LocalMSPDir: loaded the certificate and private key for {subject} of {}",
         general.local_msp_id
     ))];
     findings.extend(
@@ -112,7 +112,7 @@ fn identity(config: &Config) -> Vec<Finding> {
     if let Err(error) = puller {
         findings.push(problem(
             tls_code(&error),
-            format!("block requests to other orderers: {error}"),
+            format!("invalid TLS configuration for block requests to other orderers: {error}"),
         ));
     }
     findings
@@ -135,12 +135,15 @@ fn calls(config: &Config) -> Finding {
     let general = &config.general;
     let cluster = OwnPairs::read(general).and_then(|own| Cluster::new(general, &own, Arc::default()));
     match (cluster, config.general.lack_for_cluster()) {
-        (Err(error), _) => problem(tls_code(&error), format!("calls to other orderers: {error}")),
+        (Err(error), _) => problem(
+            tls_code(&error),
+            format!("invalid TLS configuration for calls to other orderers: {error}"),
+        ),
         (Ok(_), Some(lack)) => warning(
             Code::SuspiciousSetting,
-            format!("this node cannot participate in channels with several orderers: {lack}"),
+            format!("this node cannot participate in multi-orderer channels: {lack}"),
         ),
-        (Ok(_), None) => ok("calls to other orderers: certificate, key and CAs are valid"),
+        (Ok(_), None) => ok("the certificate, key and CAs for calls to other orderers are valid"),
     }
 }
 
@@ -206,8 +209,13 @@ fn tls(config: &Config, place: &Listener<'_>) -> Option<Finding> {
         Acceptor::for_grpc(Some(settings), time_max)
     };
     Some(match acceptor {
-        Ok(_) => ok(format!("TLS of the {name} listener: certificate and key match")),
-        Err(error) => problem(tls_code(&error), format!("TLS of the {name} listener: {error}")),
+        Ok(_) => ok(format!(
+            "the TLS certificate and key of the {name} listener match"
+        )),
+        Err(error) => problem(
+            tls_code(&error),
+            format!("invalid TLS configuration for the {name} listener: {error}"),
+        ),
     })
 }
 

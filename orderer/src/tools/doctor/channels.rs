@@ -39,7 +39,7 @@ const NEW_KEY: &str = "new_key";
 pub(super) enum AccessError {
     #[error(transparent)]
     File(#[from] std::io::Error),
-    #[error("not a block: {0}")]
+    #[error("cannot decode the block: {0}")]
     Block(#[from] prost::DecodeError),
     #[error("not a config block: {0}")]
     Config(#[from] configtx::bundle::BundleError),
@@ -116,8 +116,8 @@ fn of_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {
         match read_config(file) {
             Ok(bundle) => configs.push(bundle),
             Err(reason) => {
-                let next =
-                    "fetch one: ordain channel fetch CHANNEL config -o FILE, from any node that orders it";
+                let next = "fetch a config block from any of the channel's orderers: ordain channel fetch CHANNEL \
+                     config -o FILE";
                 findings.push(
                     Finding::problem(
                         Code::ConfigUnavailable,
@@ -179,8 +179,8 @@ async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<F
 
 fn without_config(name: &str, reason: &AccessError) -> Finding {
     let next = format!(
-        "fetch the channel's config from a node that orders it (ordain channel fetch {name} config), and \
-         pass it with --block"
+        "fetch the config from one of the channel's orderers (ordain channel fetch {name} config), and pass \
+         it with --block"
     );
     Finding::warning(
         Code::ConfigUnavailable,
@@ -331,8 +331,9 @@ fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
         certificate::line(&member.server_tls_cert),
     );
     let what = format!(
-        "the config lists a different key for {address}, which appears to be this node: with these files it \
-         cannot vote, and other orderers reject it\nthis node: {own}\nin config: {expected}"
+        "the config lists a different key for {address}, which appears to be this node: with its current \
+         certificate the node cannot vote, and other orderers reject it\nthis node: {own}\nin config: \
+         {expected}"
     );
     Finding::problem(Code::ConsenterKeyMismatch, place, what)
         .with_next(key_mismatch_advice(&address, members.len()))

@@ -54,7 +54,7 @@ fn with_own_key(config: &Config, place: &str, member: &Member, members: &[Member
     let is_at_own_address = at_own_address(config, slice::from_ref(member)).is_some();
     if let Some(here) = at_own_address(config, members).filter(|_| !is_at_own_address) {
         let what = format!(
-            "this node listens as consenter {}, but has the enrolment key of {address}",
+            "this node listens on the address of consenter {}, but has the enrolment key of {address}",
             here.address()
         );
         return Finding::problem(Code::ConsenterIdentityMismatch, place, what).with_next(

@@ -59,7 +59,7 @@ pub struct Arguments {
     /// Use this channel config block instead of querying the running node; may be repeated
     #[arg(long, value_name = "FILE")]
     block: Vec<PathBuf>,
-    /// Print one JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     json: bool,
 }

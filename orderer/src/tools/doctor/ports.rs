@@ -51,7 +51,7 @@ fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Find
             Finding::problem(Code::PortInUse, place, what)
         }
         None => {
-            let what = "the port is in use by a process that this user cannot inspect";
+            let what = "the port is in use by a process that the current user cannot inspect";
             let next = format!(
                 "run this command as the node's user or as root, or find the process with: ss -ltnp 'sport = :{}'",
                 listen.port

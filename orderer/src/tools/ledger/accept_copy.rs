@@ -16,8 +16,8 @@ use crate::multichannel::consenters::StoppedLogs;
 use crate::server::foreign;
 
 pub(super) const AFTER_HELP: &str = "\
-A node votes only on the data folder that it has written itself. On a copy of it (cp, rsync, tar, a restored backup) it
-does not vote: an old copy lacks recent votes and blocks, and could undo committed blocks. This command accepts the copy
+A node votes only when it runs from its original data folder. If the folder is a copy (cp, rsync, tar, a restored backup),
+voting is disabled: an old copy lacks recent votes and blocks, and could undo committed blocks. This command accepts the copy
 as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or
 incomplete.
 
@@ -25,8 +25,8 @@ DANGER: committed envelopes are lost if the copy is old. Use the command only if
 copied, and has not run since. If all members are restored, their copies must have been taken while all were stopped.
 On a Raft channel, if in doubt or if other members are running, remove this node from the consenters and add it again instead.
 
-A BFT member needs the command only if the others have no quorum without it; otherwise it recovers as they order blocks.
-First let all members run until they have the same height. The member may then contradict a vote that it has forgotten, so it
+A BFT member needs the command only if there is no quorum without it; otherwise it recovers as new blocks are ordered.
+First run all members until they reach the same height. The member may then contradict a vote that it has forgotten, so it
 counts as faulty until two more blocks are ordered.
 
 Examples:
@@ -68,7 +68,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .iter()
         .map(|channel| format!("channel {channel}: this node will vote again after its next start"));
     let text = if channels.is_empty() {
-        "nothing to do: no copied channel was found, and no BFT log is lost".to_owned()
+        "nothing to do: no copied channels or lost BFT logs were found".to_owned()
     } else {
         lines.collect::<Vec<_>>().join("\n")
     };
@@ -90,7 +90,7 @@ fn accept_loss(
     };
     let newest = newest.decode()?;
     let config = reader.get(block::last_config(&newest)?)?;
-    let config = Bundle::from_block(&config.ok_or("its config block is missing")?.decode()?)?;
+    let config = Bundle::from_block(&config.ok_or("the channel's config block is missing")?.decode()?)?;
     let log = logs.of(&config.orderer().consensus_type.kind);
     let Some(log) = log.filter(|_| Requirements::for_config(&config).listed_identities) else {
         return Ok(false);

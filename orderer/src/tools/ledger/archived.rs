@@ -32,7 +32,7 @@ impl ArchivedBlocks {
         if from >= first {
             return Ok(None);
         }
-        let pruned = format!("channel {channel} is pruned here and begins with block {first}");
+        let pruned = format!("channel {channel} is pruned on this node and starts at block {first}");
         let Some(location) = folder
             .config
             .as_ref()
@@ -40,7 +40,8 @@ impl ArchivedBlocks {
         else {
             return Err(
                 Failure::new(format!("{pruned}, and no archive is configured")).hint(format!(
-                    "pass --config FILE with FileLedger.Archive, or export the available blocks with --from {first}"
+                    "pass --config with a file that sets FileLedger.Archive, or export the available blocks \
+                     with --from {first}"
                 )),
             );
         };
@@ -67,7 +68,7 @@ impl ArchivedBlocks {
             } else {
                 String::new()
             };
-            let failure = Failure::new(format!("{pruned}, and its archive lacks block {gap}"));
+            let failure = Failure::new(format!("{pruned}, and block {gap} is missing from the archive"));
             return Err(failure.hint(format!(
                 "export the available blocks with {before}--from {oldest}"
             )));

@@ -18,10 +18,11 @@ use super::folder::{FolderArguments, speed};
 use super::{damaged, progress, say};
 
 pub(super) const AFTER_HELP: &str = "\
-The file has the format of Fabric's block files, so Fabric's tools can read it, and `orderer ledger import` loads it
-into another data folder. Only its owner can read it. It is written completely or not at all. If a node runs on the
-folder, its durable blocks are copied. Checksums and links are verified while copying; import verifies everything.
-Pruned blocks come from FileLedger.Archive. Without them the command fails and names the first block, for --from.
+The output uses Fabric's block file format, so Fabric's tools can read it, and `orderer ledger import` can load it
+into another data folder. The file is written atomically and is readable only by its owner. If a node is running on the
+folder, its durable blocks are exported. Export verifies checksums and hash links; import performs a full verification.
+Pruned blocks are read from FileLedger.Archive. If they are unavailable, the command fails and reports the first
+available block, which you can pass to --from.
 
 Examples:
   orderer ledger export mychannel -o mychannel.blocks
@@ -29,8 +30,7 @@ Examples:
   orderer ledger export mychannel --from 1000 --to 1999 -o part.blocks
   orderer ledger export mychannel --location /var/ordain -o mychannel.blocks --json
 
-Exit status: 0 the file is written; 1 invalid command line, or something cannot be read or written; 2 a block is
-damaged.";
+Exit status: 0 the file was written; 1 invalid command line or I/O error; 2 a block is corrupt.";
 
 /// Mode of the file: blocks are confidential.
 const FILE_MODE: u32 = 0o600;
@@ -48,10 +48,10 @@ pub(super) struct Arguments {
     /// File to write; - for standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// First block
+    /// First block to export
     #[arg(long, value_name = "BLOCK", default_value_t = 0)]
     from: u64,
-    /// Last block [default: the newest]
+    /// Last block to export [default: the latest block]
     #[arg(long, value_name = "BLOCK")]
     to: Option<u64>,
     /// Replace an existing file without asking
@@ -59,7 +59,7 @@ pub(super) struct Arguments {
     yes: bool,
     #[command(flatten)]
     folder: FolderArguments,
-    /// Print the result as one JSON object (not with -o -)
+    /// Print the result as a JSON object (cannot be combined with -o -)
     #[arg(long)]
     json: bool,
 }
@@ -109,7 +109,8 @@ fn next_step(damaged: u64) -> String {
         None => "run orderer ledger verify to list all corrupt blocks".to_owned(),
         Some(last) => {
             format!(
-                "run orderer ledger verify to list the corrupt blocks; --to {last} copies the blocks before them"
+                "run orderer ledger verify to list the corrupt blocks, or pass --to {last} to export only \
+                 the preceding blocks"
             )
         }
     }
@@ -178,8 +179,9 @@ fn confirm_replacing(arguments: &Arguments) -> Result<(), Failure> {
         return Ok(());
     };
     let (file, bytes, from) = (arguments.output.display(), existing.len(), arguments.from);
-    let notice =
-        format!("{file} exists ({bytes} bytes), and will be replaced by the blocks starting at {from}");
+    let notice = format!(
+        "{file} already exists ({bytes} bytes) and will be overwritten with the blocks starting at {from}"
+    );
     cli::prompt::confirm_loss(arguments.yes, &notice, "replace it", "nothing was exported")
 }
 
@@ -244,7 +246,7 @@ fn copy<W: Write>(
         eprintln!("{file} ends with an incomplete write at byte {offset}, which was not copied");
     }
     let channel = arguments.channel()?;
-    let newest = previous.ok_or_else(|| Failure::new(format!("channel {channel} has no block")))?;
+    let newest = previous.ok_or_else(|| Failure::new(format!("channel {channel} has no blocks")))?;
     check_range(arguments, newest.number())?;
     exported.last = newest.number().0;
     exported.sha256 = hex::encode(hasher.finalize());
@@ -257,7 +259,7 @@ fn check_range(arguments: &Arguments, newest: BlockNumber) -> Result<(), Failure
     let asked = arguments.to.unwrap_or(arguments.from);
     if asked > newest.0 {
         return Err(Failure::new(format!(
-            "channel {} ends with block {newest}",
+            "block range is out of bounds: the last block of channel {} is {newest}",
             arguments.channel()?
         )));
     }

@@ -79,7 +79,7 @@ impl Folder {
     pub(super) fn settings(&self, what: &str) -> Result<&Config, Failure> {
         self.config.as_ref().ok_or_else(|| {
             Failure::new(format!(
-                "{what} needs the node's orderer.yaml, for its certificate and the folder of its raft log"
+                "{what} requires the node's orderer.yaml to locate its certificate and raft log"
             ))
             .hint("pass --config FILE instead of --location")
         })
@@ -95,7 +95,7 @@ impl Folder {
         match ledger::foreign::find(location) {
             Ok(None) if !location.join(CHAINS).is_dir() => {
                 let what = format!(
-                    "{} is not a data folder: it has no folder `chains`",
+                    "{} is not a data folder: it has no `chains` subfolder",
                     location.display()
                 );
                 Err(Failure::new(what)
@@ -136,9 +136,8 @@ impl Folder {
     /// Opens the folder for writing. The node must be stopped.
     pub(super) fn open(&self) -> Result<LedgerFactory, Failure> {
         LedgerFactory::open(LedgerOptions::at(&self.location)).map_err(|error| match error {
-            FactoryError::Locked { .. } => {
-                Failure::new(error).hint("stop the node that runs on it, then run the command again")
-            }
+            FactoryError::Locked { .. } => Failure::new(error)
+                .hint("stop the node that is using this folder, then run the command again"),
             other => Failure::new(other),
         })
     }

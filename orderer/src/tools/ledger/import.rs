@@ -18,18 +18,18 @@ use super::staging::{ImportReport, print_report, refused, take};
 use super::{damaged, progress};
 
 pub(super) const AFTER_HELP: &str = "\
-Imports copies that `orderer ledger export` or `ordain backup` created, or block files of a Fabric orderer. Several
-files must continue each other, and the first block must be block 0. They may overlap, as the objects of an archive do. All links, data hashes and signatures are
-verified under the channel's own configs. The channel is imported completely or not at all; a channel that has blocks
-already is refused. Stop the node first: at its next start it has the channel, as if it had joined.
+Imports files created by `orderer ledger export` or `ordain backup`, or the block files of a Fabric orderer. The files
+must form a contiguous chain that starts at block 0; they may overlap, as archive objects do. All hash links, data
+hashes and signatures are verified against the channel's own configs. The import is atomic, and fails if the channel
+already has blocks. Stop the node first; after a restart it serves the channel as if it had joined it.
 
-A raft log that the node has for the channel is continued. Without one, a consenter gets the log from the others
+If the node has a raft log for the channel, that log is reused. Otherwise a consenter fetches the log from other members
 before it votes; if it has lost its log, remove it from the consenters and add it again. Use --all-stopped-at only if
-all members of the channel are stopped and none of them has its log any more: they start a new log together, with the
+all members of the channel are stopped and none of them has its log any more: they start a new log together, at the
 same block.
 
 --fabric copies all channels, or those named with --channel, from the data folder of a Fabric orderer (its
-FileLedger.Location). Nothing is changed there. docs/operating/recover.md has examples for all cases.
+FileLedger.Location). The source is not modified. docs/operating/recover.md has examples for all cases.
 
 Examples:
   orderer ledger import mychannel.blocks
@@ -38,8 +38,8 @@ Examples:
   orderer ledger import --fabric /var/hyperledger/production/orderer --dry-run
   orderer ledger import --fabric /var/hyperledger/production/orderer --all-stopped-at mychannel@12@5ac01dc39d2ee0f1
 
-Exit status: 0 the channels are imported; 1 invalid command line, or something cannot be read or written; 2 the blocks
-are damaged or forged, and nothing was imported.";
+Exit status: 0 the channels were imported; 1 invalid command line or I/O error; 2 the blocks
+are corrupt or forged, and nothing was imported.";
 
 /// Arguments of `orderer ledger import`.
 #[derive(Clone, Debug, clap::Args)]
@@ -51,7 +51,7 @@ pub(super) struct Arguments {
         conflicts_with = "fabric"
     )]
     files: Vec<PathBuf>,
-    /// The channel's genesis block, to compare the first block with
+    /// Verify that the first block matches this genesis block
     #[arg(long, value_name = "FILE", conflicts_with = "fabric")]
     genesis: Option<PathBuf>,
     #[command(flatten)]
@@ -114,7 +114,7 @@ fn compare(
         (Some(genesis), Some(first))
             if first.number() == genesis.number() && first.hash() != genesis.hash() =>
         {
-            Err(damaged("the first block of the copy does not match --genesis"))
+            Err(damaged("the first block of the input does not match --genesis"))
         }
         _ => Ok(block),
     }
@@ -190,6 +190,8 @@ impl Copies {
 pub(super) fn broken(error: RecordsError) -> Failure {
     match error {
         RecordsError::Read { .. } => Failure::new(error),
-        _ => damaged(error).hint("nothing was imported; create the copy again, or use another one"),
+        _ => {
+            damaged(error).hint("nothing was imported; export the channel again, or use another backup file")
+        }
     }
 }

@@ -31,14 +31,14 @@ const HASH_DIGITS: usize = 16;
 /// Arguments of `orderer ledger import` that concern channel members.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct MemberArguments {
-    /// Read and verify, print what would be imported, and change nothing
+    /// Verify the input and print what would be imported, without changing anything
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Start a new raft log: all members of the channel are stopped, import this chain, and never use their old logs again.
-    /// --dry-run prints the value, the same for all members. May be repeated
+    /// Start a new raft log. Use only if all members of the channel are stopped, will import this chain, and will never
+    /// use their old logs again. --dry-run prints the value, which must be identical on all members. May be repeated
     #[arg(long, value_name = "CHANNEL@HEIGHT@HASH")]
     all_stopped_at: Vec<StoppedAt>,
-    /// With --fabric: the other members keep running, and this one starts without a raft log
+    /// With --fabric: start this member without a raft log while the other members keep running
     #[arg(long, conflicts_with = "all_stopped_at")]
     pub(super) others_run: bool,
 }
@@ -83,7 +83,7 @@ impl fmt::Display for StoppedAt {
 /// Why a value of `--all-stopped-at` is invalid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoppedAtError {
-    #[error("{0:?} should be CHANNEL@HEIGHT@HASH, as --dry-run prints it")]
+    #[error("invalid value {0:?}: expected CHANNEL@HEIGHT@HASH, as printed by --dry-run")]
     Form(String),
     #[error(transparent)]
     Channel(#[from] protos::id::ChannelIdError),
@@ -256,11 +256,12 @@ impl<'a> Logs<'a> {
             Some(confirmed) if *confirmed == here => Ok(true),
             Some(confirmed) => {
                 let what = format!(
-                    "channel {channel} ends here at {here}, not at {confirmed}; the channel was not imported"
+                    "channel {channel} ends at {here}, but --all-stopped-at specifies {confirmed}; the \
+                     channel was not imported"
                 );
                 Err(Failure::new(what).hint(
-                    "all members must import the same chain, the longest that any of them has: copy its blocks to \
-                     this member and try again",
+                    "all members must import the same chain: copy the blocks from the member with the \
+                     longest chain to this member, and try again",
                 ))
             }
             None if self.requires_confirmation && !self.arguments.others_run => {

@@ -56,18 +56,18 @@ const BAR: &str = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}"
 
 const AFTER_HELP: &str = "\
 Examples:
-  orderer ledger verify                                 all channels of the folder that orderer.yaml names
+  orderer ledger verify                                 all channels in the folder set in orderer.yaml
   orderer ledger verify --location /var/ordain mychannel --json
   orderer ledger export mychannel -o mychannel.blocks
   orderer ledger import mychannel.blocks
   orderer ledger import --fabric /var/hyperledger/production/orderer --dry-run
 
-Exit status: 0 done, no damage was found; 1 invalid command line, or something cannot be read or written; 2 damage was
-found.";
+Exit status: 0 success; 1 invalid command line or I/O error; 2 corruption was found.";
 
 /// Verify, copy and restore the blocks on this machine's disk
 ///
-/// verify and export only read, and can run beside the node. Stop the node before import and accept-copy.
+/// verify and export are read-only and can be used while the node is running. Stop the node before running import or
+/// accept-copy.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct Arguments {
@@ -77,13 +77,13 @@ pub struct Arguments {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Check a data folder: every block, every signature, the index, the raft log
+    /// Verify the blocks, signatures, index and raft log in a data folder
     #[command(after_help = verify::AFTER_HELP)]
     Verify(verify::Arguments),
-    /// Copy the blocks of a channel into one file
+    /// Export the blocks of a channel to a single file
     #[command(after_help = export::AFTER_HELP)]
     Export(export::Arguments),
-    /// Import a channel from a copy, or from the data folder of a Fabric orderer
+    /// Import a channel from a backup file or from the data folder of a Fabric orderer
     #[command(after_help = import::AFTER_HELP)]
     Import(import::Arguments),
     /// Let a node vote again after its data folder was moved or restored, or its BFT log was lost

@@ -41,7 +41,7 @@ impl Overlap {
         match age.and_then(|age| self.hashes.get(self.hashes.len().checked_sub(age)?)) {
             None => Ok(false),
             Some(hash) if hash == block.hash() => Ok(true),
-            Some(_) => Err(damaged(format!("the copies contain two different versions of block {number}"))
+            Some(_) => Err(damaged(format!("the input files contain two different versions of block {number}"))
                 .hint("nothing was imported; the files belong to two different chains, so pass only the files of one chain")),
         }
     }

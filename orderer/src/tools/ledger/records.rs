@@ -21,9 +21,9 @@ pub(super) struct Records<R> {
 pub(super) enum RecordsError {
     #[error("cannot read {name}: {source}")]
     Read { name: String, source: io::Error },
-    #[error("{name} ends in the middle of the record at byte {offset}: the copy is incomplete")]
+    #[error("{name} is truncated: the record at byte {offset} is incomplete")]
     Torn { name: String, offset: u64 },
-    #[error("{name} has no block at byte {offset}: {what}")]
+    #[error("{name} has an invalid block at byte {offset}: {what}")]
     NoBlock {
         name: String,
         offset: u64,
@@ -59,7 +59,7 @@ impl<R: Read> Records<R> {
         }
         let block = block_file::read(Bytes::from(bytes))
             .ok_or_else(|| self.no_block("the record's fields do not match its length"))?;
-        let block = SealedBlock::seal(&block).map_err(|_| self.no_block("it has no header"))?;
+        let block = SealedBlock::seal(&block).map_err(|_| self.no_block("the block has no header"))?;
         self.offset += prefix + len;
         Ok(Some(block))
     }
@@ -82,7 +82,7 @@ impl<R: Read> Records<R> {
         }
         let mut rest = &bytes[..];
         let len = block_file::number(&mut rest).filter(|len| *len <= RECORD_BYTES_MAX);
-        let len = len.ok_or_else(|| self.no_block("the length is not valid"))?;
+        let len = len.ok_or_else(|| self.no_block("invalid record length"))?;
         Ok(Some((len, (bytes.len() - rest.remaining()) as u64)))
     }
 
@@ -141,7 +141,7 @@ mod tests {
             if len == whole.len() / 2 {
                 assert_eq!(outcome, Ok(1));
             } else {
-                assert!(outcome.unwrap_err().contains("ends in the middle"), "{len} bytes");
+                assert!(outcome.unwrap_err().contains("is truncated"), "{len} bytes");
             }
         }
     }
@@ -149,13 +149,13 @@ mod tests {
     #[test]
     fn oversized_length_fails_without_allocating() {
         let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
-        assert!(read(&huge).unwrap_err().contains("the length is not valid"));
-        assert!(read(&[0xff; 11]).unwrap_err().contains("the length is not valid"));
+        assert!(read(&huge).unwrap_err().contains("invalid record length"));
+        assert!(read(&[0xff; 11]).unwrap_err().contains("invalid record length"));
         // Declares 1 GiB minus one byte, with no data.
         assert!(
             read(&[0xff, 0xff, 0xff, 0xff, 3])
                 .unwrap_err()
-                .contains("ends in the middle")
+                .contains("is truncated")
         );
         assert!(
             read(&[3, 0, 0, 9])

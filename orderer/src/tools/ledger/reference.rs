@@ -101,9 +101,9 @@ impl Source {
         let location = found.location.display();
         let is_reference = ledger::foreign::find(&found.location).is_ok_and(|file| file.is_some());
         if !is_reference || (found.channels.is_empty() && found.joins.is_empty()) {
-            let what = format!("{location} is not the data folder of a Fabric orderer with channels");
+            let what = format!("{location} is not a Fabric orderer data folder, or contains no channels");
             return Err(Failure::new(what)
-                .hint("specify its FileLedger.Location, which contains the folders `chains` and `index`"));
+                .hint("specify the Fabric orderer's FileLedger.Location, which contains the folders `chains` and `index`"));
         }
         let wanted = &arguments.channel;
         let is_there =
@@ -151,7 +151,7 @@ impl Source {
     fn print_skipped(&self, json: bool) {
         for channel in &self.system {
             let text = format!(
-                "channel {channel} is left out: it is the system channel, which orderers no longer have since Fabric 3"
+                "skipping channel {channel}: it is the system channel, which was removed in Fabric 3"
             );
             if json { eprintln!("{text}") } else { say(text) }
         }
@@ -192,7 +192,7 @@ impl Source {
         bar.finish_and_clear();
         if blocks.torn_bytes() > 0 {
             let bytes = blocks.torn_bytes();
-            say(format!("  left out an incomplete block of {bytes} bytes"));
+            say(format!("  skipped an incomplete block of {bytes} bytes"));
         }
         Ok(())
     }
@@ -242,7 +242,7 @@ fn refuse_same(source: &Path, target: &Folder) -> Result<(), Failure> {
     };
     if same {
         let what = format!(
-            "FileLedger.Location of this node is the folder of the Fabric orderer, {}",
+            "this node's FileLedger.Location is the same as the Fabric orderer's data folder, {}",
             source.display()
         );
         return Err(Failure::new(what).hint(

@@ -56,7 +56,7 @@ impl Fault {
         use BlockVerifyError::{Metadata, Number, PreviousHash, SignatureHeader, Signatures};
         let (kind, text) = match error {
             ChainError::Block(Number { expected, found }) => {
-                let text = format!("found block {found} where block {expected} should be");
+                let text = format!("expected block {expected}, found block {found}");
                 return Self {
                     kind: Kind::Link,
                     text,

@@ -44,10 +44,10 @@ pub(super) fn take<'a>(
             let mut sequence = sequence.borrow_mut();
             if sequence.newest().is_none() && block.number().0 != 0 {
                 let what = format!(
-                    "the first block is block {}, but a chain begins with block 0",
+                    "the input starts at block {}, but a chain must start at block 0",
                     block.number()
                 );
-                return Err(Failure::new(what).hint("pass the copies in order, starting from block 0"));
+                return Err(Failure::new(what).hint("pass the files in order, starting from block 0"));
             }
             Ok(Some(sequence.take(block, None)))
         },
@@ -59,7 +59,7 @@ pub(super) fn take<'a>(
     writing.sync()?;
     let sequence = sequence.into_inner();
     if sequence.bundle().is_some_and(Bundle::has_consortiums) {
-        let what = "this is a system channel, which orderers no longer have since Fabric 3";
+        let what = "cannot import a system channel: system channels were removed in Fabric 3";
         return Err(Failure::new(what).hint("nothing was imported; import the other channels"));
     }
     match (
@@ -74,7 +74,7 @@ pub(super) fn take<'a>(
             sequence,
             bytes: writing.bytes,
         }),
-        _ => Err(damaged("there is no block to import")),
+        _ => Err(damaged("there are no blocks to import")),
     }
 }
 
@@ -99,7 +99,7 @@ impl<'a> ImportWriter<'a> {
     fn put(&mut self, job: &Job, channel: Option<&ChannelId>) -> Result<(), Failure> {
         if let Some(fault) = job.refusal() {
             return Err(damaged(&fault.text).hint(
-                "nothing was imported: the copy is corrupt or belongs to another channel; use another copy",
+                "nothing was imported: the backup file is corrupt or belongs to another channel; use another backup",
             ));
         }
         let channel = channel.ok_or_else(|| damaged("the first block does not specify a channel"))?;
@@ -167,10 +167,10 @@ pub(super) fn print_report(imported: &ImportReport, json: bool) -> Result<(), Fa
         raft_log_begins_at,
     } = imported;
     say(format!(
-        "channel {channel} is imported: height {height}, newest hash {newest_hash}"
+        "imported channel {channel}: height {height}, newest hash {newest_hash}"
     ));
     if let Some(index) = raft_log_begins_at {
-        say(format!("  its new log starts at index {index}"));
+        say(format!("  the new consensus log starts at index {index}"));
     }
     Ok(())
 }

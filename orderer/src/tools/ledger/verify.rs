@@ -22,28 +22,29 @@ use super::witnesses::{self, Witnesses};
 use super::{DAMAGED, progress, say};
 
 pub(super) const AFTER_HELP: &str = "\
-Checks for each channel: checksums and numbers of all blocks, the links between them, data hashes, signatures, and
-each config under the one before it; that blocks name the right config block and raft members; the index and the raft
-log against the blocks; pending joins and removals. The raft log needs orderer.yaml (Consensus.WALDir).
+Verifies the checksums, numbers, hash links, data hashes and signatures of all blocks in each channel, and validates
+each config against the previous config. Also checks that blocks reference the correct config block and raft members,
+that the index and raft log match the blocks, and whether joins or removals are pending. Checking the raft log requires
+orderer.yaml (Consensus.WALDir).
 
-Changes nothing. If a node runs on the folder, its durable blocks are checked, but not its index and raft log. A
-stopped node cannot start until the check has ended.
+The command is read-only. If a node is running on the folder, its durable blocks are checked, but not its
+index and raft log. A stopped node cannot start until the check has finished.
 
 Examples:
   orderer ledger verify
   orderer ledger verify mychannel --config /etc/ordain/orderer.yaml
   orderer ledger verify --location /var/ordain --json | jq '.channels[].problems[]'
 
-Exit status: 0 no damage; 1 invalid command line, or a folder cannot be read; 2 damage was found, and each place is
-listed with what to do.";
+Exit status: 0 no corruption; 1 invalid command line, or a folder cannot be read; 2 corruption was found (each
+problem is listed with its location and a suggested fix).";
 
-const NEXT_DAMAGE: &str = "start the node: it fetches the blocks from other nodes of the channel; if none has them, replace \
-                           them by a copy (ordain backup, orderer ledger import): docs/operating/recover.md";
+const NEXT_DAMAGE: &str = "start the node to fetch the blocks from other nodes of the channel; if no node has them, restore them from \
+     a backup (ordain backup, orderer ledger import): docs/operating/recover.md";
 const NEXT_FORGED: &str = "do not serve this chain: compare the block with another node's, then remove the channel \
                            from this node and join it again (docs/operating/recover.md)";
 
-const NEXT_FOREIGN: &str =
-    "move the file away, or copy the channels of such a folder with `orderer ledger import --fabric`";
+const NEXT_FOREIGN: &str = "move the file out of the data folder, or import the channels from a Fabric data folder with `orderer \
+     ledger import --fabric`";
 
 const NEXT_KEPT: &str = "start the node, which restores a corrupt block from its archive or from other nodes; if that fails, remove \
      the channel from this node and join it again";
@@ -62,7 +63,7 @@ pub(super) struct Arguments {
     channel: Vec<ChannelId>,
     #[command(flatten)]
     folder: FolderArguments,
-    /// Print one JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     json: bool,
 }
@@ -154,14 +155,14 @@ fn print_channel(checked: &ChannelReport) {
 fn print_rest(report: &Report) {
     if report.in_use {
         say(format!(
-            "note: a node is running on {}; its durable blocks were checked, its index and raft log were not",
+            "note: a node is running on {}; its durable blocks were checked, but its index and raft log were skipped",
             report.location.display()
         ));
     }
     report.problems.iter().for_each(say);
     report.notes.iter().for_each(|note| say(format!("note: {note}")));
     match report.problems() {
-        0 => say("everything is sound"),
+        0 => say("no problems found"),
         1 => say("1 problem"),
         count => say(format!("{count} problems")),
     }
@@ -371,7 +372,7 @@ impl<'a> Check<'a> {
             self.hole.get_or_insert(first.damage.block);
             if !self.in_use {
                 self.report.notes.push(format!(
-                    "{} ends with an incomplete write at byte {}: the next start removes it",
+                    "{} ends with an incomplete write at byte {}, which will be removed at the next startup",
                     first.damage.file.display(),
                     first.damage.offset
                 ));
@@ -426,7 +427,7 @@ impl<'a> Check<'a> {
         let begins = self.reading.inspection().first();
         if begins > BlockNumber::GENESIS {
             self.report.notes.push(format!(
-                "the channel is pruned: before block {begins} only the blocks needed for verification are on \
+                "the channel is pruned: below block {begins}, only the blocks needed for verification are on \
                  disk; the archive was not checked"
             ));
         }
@@ -436,7 +437,7 @@ impl<'a> Check<'a> {
                 self.add(Problem::new("missing-blocks", what, NEXT_KEPT).blocks(first, first));
             }
             self.report.notes.push(format!(
-                "signatures from block {first} to {last} were not all checked: a config block before them is missing"
+                "some signatures in blocks {first} to {last} were not checked: a preceding config block is missing"
             ));
         }
         if let Some(first) = self.reading.first_held_back() {
@@ -446,7 +447,7 @@ impl<'a> Check<'a> {
         } else if self.report.blocks == 0 && self.report.problems.is_empty() {
             self.report
                 .notes
-                .push("the channel has no blocks; the next start removes it".to_owned());
+                .push("the channel has no blocks and will be removed at the next startup".to_owned());
         }
         let entries = chain.list().map_err(Failure::new)?;
         for entry in entries

@@ -23,14 +23,14 @@ use super::members::OwnKey;
 use super::problem::{Problem, Report};
 use crate::multichannel::consenters::StoppedLogs;
 
-pub(super) const NEXT_INDEX: &str = "nothing is lost: stop the node and delete the folder `index-v2`, and the next \
-                                     start builds it again from the blocks; then check the disk for other damage";
+pub(super) const NEXT_INDEX: &str = "no data is lost: stop the node and delete the folder `index-v2`; the index will be rebuilt from the blocks \
+     at the next startup. Then check the disk for other corruption";
 const NEXT_RAFT_LOG: &str = "this member must not vote and runs as a follower: remove it from the channel's consenters and add it again; \
      a sole member starts a new log at startup (docs/operating/recover.md)";
 const NEXT_BFT_LOG: &str = "start the node: it votes again once the other consenters have ordered more blocks; if they have no quorum \
      without it, see docs/operating/recover.md#bft-members";
 const NEXT_MARKER: &str =
-    "delete the file, or replace it by a config block of the channel, before the next start";
+    "delete the file, or replace it with a config block of the channel, before starting the node";
 
 /// Suffix of unused files in a raft log.
 const UNUSED_SUFFIX: &str = ".reserved";
@@ -133,14 +133,14 @@ fn open_index(location: &Path, copies: &Path, report: &mut Report) -> Result<Opt
     if !from.is_dir() {
         report
             .notes
-            .push("there is no index: the next start builds it from the blocks".to_owned());
+            .push("there is no index; it will be built from the blocks at the next startup".to_owned());
         return Ok(None);
     }
     copy(&from, &to)?;
     match SledIndex::open_beside(&to, location.join(OLDER_INDEX)) {
         Ok(index) => Ok(Some(index)),
         Err(error @ ledger::index::IndexError::Outdated) => {
-            let note = format!("{error}: the next start builds it again from the blocks");
+            let note = format!("{error}; the index will be rebuilt from the blocks at the next startup");
             report.notes.push(note);
             Ok(None)
         }
@@ -184,7 +184,7 @@ pub(super) fn markers(folder: &Folder, report: &mut Report) -> Result<(), Failur
     for name in folder.entries(REMOVALS)? {
         let channel = name.strip_suffix(".remove").unwrap_or(&name);
         report.notes.push(format!(
-            "a removal of channel {channel} has begun; the next start finishes it"
+            "the removal of channel {channel} is incomplete and will be finished at the next startup"
         ));
     }
     for name in folder.entries(JOINS)? {
@@ -193,25 +193,29 @@ pub(super) fn markers(folder: &Folder, report: &mut Report) -> Result<(), Failur
     let (unfinished, strangers) = folder.strangers()?;
     for name in unfinished {
         report.notes.push(format!(
-            "chains/{name} is an import that was not finished: import the channel again, or delete the folder"
+            "chains/{name} is an incomplete import: import the channel again, or delete the folder"
         ));
     }
     for name in strangers {
-        report.notes.push(format!(
-            "chains/{name} is not the name of a channel, and was not checked"
-        ));
+        report
+            .notes
+            .push(format!("skipped chains/{name}: not a valid channel name"));
     }
     Ok(())
 }
 
 fn check_join_file(path: PathBuf, name: &str, report: &mut Report) {
     let Some(channel) = name.strip_suffix(".join") else {
-        let note = format!("{} is incomplete; the next start deletes it", path.display());
+        let note = format!(
+            "{} is incomplete and will be deleted at the next startup",
+            path.display()
+        );
         return report.notes.push(note);
     };
     let block = fs::read(&path).map_err(|error| error.to_string());
-    let block =
-        block.and_then(|bytes| Block::decode(&*bytes).map_err(|error| format!("not a block: {error}")));
+    let block = block.and_then(|bytes| {
+        Block::decode(&*bytes).map_err(|error| format!("cannot decode the block: {error}"))
+    });
     let joined = block.and_then(|block| check_join_block(&block).map_err(|error| error.to_string()));
     let what = match joined {
         Err(error) => format!("the channel cannot be joined with this file: {error}"),
@@ -220,7 +224,7 @@ fn check_join_file(path: PathBuf, name: &str, report: &mut Report) {
         }
         Ok(_) => {
             return report.notes.push(format!(
-                "a join of channel {channel} is pending; the next start continues it"
+                "a join of channel {channel} is pending and will resume at the next startup"
             ));
         }
     };

@@ -39,7 +39,7 @@ async fn invalid_committed_config_quarantines_channel_with_report() {
     let (status, reason) = refusal(field.order(&user).await);
     assert_eq!(status, Status::ServiceUnavailable as i32);
     let expected = "channel is quarantined: config block 2 does not follow config 1, which is in block 1: config has \
-                    sequence 7, expected 2; both configs are in ";
+                    sequence 7, expected 2; both configs were written to ";
     let (_, file) = reason.split_once(expected).unwrap_or_else(|| panic!("{reason}"));
     let report = fs::read_to_string(file).expect("the report");
     for part in [

@@ -164,7 +164,7 @@ async fn corruption_found_at_startup_is_reported_and_ordering_continues() {
         .expect("the channel should exist");
     let reason = info.reason.expect("the corruption should be reported");
     assert!(
-        reason.starts_with("block 2 cannot be read here: block 2 is corrupt in"),
+        reason.starts_with("block 2 cannot be read on this node: block 2 is corrupt in"),
         "{reason}"
     );
     assert_eq!(
@@ -297,7 +297,7 @@ async fn corrupt_join_file_is_ignored_if_blocks_exist() {
     let file = network.data_folder().join("pendingops/join/fixture.join");
     fs::write(&file, noise(1, 300)).expect("written");
     network.node.start();
-    assert!(network.node.stderr().contains("is damaged, and can be deleted"));
+    assert!(network.node.stderr().contains("is corrupt and can be deleted"));
     assert_eq!(whole_chain(&network).await, chain);
     bystander::orders(&network.connect().await, &network.signer()).await;
 }

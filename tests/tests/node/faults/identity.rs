@@ -263,7 +263,10 @@ async fn wrong_tls_key_error_names_listener_and_file() {
         let status = network.node.start_in_vain(TIMEOUT);
         assert_eq!(status.code(), Some(1));
         let stderr = network.node.stderr();
-        assert!(stderr.contains("TLS of the general listener: "), "{stderr}");
+        assert!(
+            stderr.contains("invalid TLS configuration for the general listener: "),
+            "{stderr}"
+        );
         assert!(stderr.contains(text), "{stderr}");
     }
     fs::write(tls.join("server.key"), key).expect("written");
@@ -279,7 +282,7 @@ async fn corrupted_tls_key_keeps_the_old_key_active() {
     network.node.reload();
     for listener in ["general", "admin"] {
         let text = format!(
-            "TLS files of the {listener} listener were not reloaded and the old files remain in use: "
+            "TLS files for the {listener} listener could not be reloaded; the old files remain in use: "
         );
         network.node.wait_for(&text, TIMEOUT);
     }

@@ -71,7 +71,7 @@ async fn process_started_during_shutdown_acquires_whole_folder() {
     network.node.terminate();
     twin.wait_for("Beginning to serve requests", TIMEOUT);
     let stderr = twin.stderr();
-    assert!(!stderr.contains("the raft log is not usable"), "{stderr}");
+    assert!(!stderr.contains("the raft log is unusable"), "{stderr}");
 }
 
 /// Response of the health service: 1 is `SERVING`, 2 is `NOT_SERVING` (`grpc.health.v1`).

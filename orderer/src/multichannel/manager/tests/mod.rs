@@ -420,7 +420,7 @@ async fn out_of_sequence_config_quarantines_only_its_channel() {
     testing::until(|| matches!(channel.health(), Health::Quarantined(_))).await;
     let health = channel.health().to_string();
     let reason = "config block 2 does not follow config 1, which is in block 1: config has sequence 1, expected 2; \
-                  both configs are in ";
+                  both configs were written to ";
     assert!(health.contains(reason), "{health}");
     let report = std::fs::read_to_string(folder.path().join("quarantine/ch-block-2.txt")).unwrap();
     assert_eq!(report.matches("\"max_message_count\": 5").count(), 2, "{report}");

@@ -262,7 +262,7 @@ async fn node_without_cluster_identity_cannot_join_raft_channel() {
     };
     let manager = Arc::new(Manager::open(&LedgerOptions::at(folder.path()), context).unwrap());
     let error = manager.join(block(0)).await.unwrap_err().to_string();
-    let expected = "cannot join: this node cannot participate in a channel with several orderers: ";
+    let expected = "cannot join: this node cannot participate in a multi-orderer channel: ";
     assert!(error.starts_with(expected), "{error}");
     assert!(manager.channels().is_empty());
 }

@@ -273,8 +273,8 @@ fn low(disk: &Disk, free_bytes_min: u64) -> Option<Reason> {
 
 fn new_key(file: &Path) -> Reason {
     let text = format!(
-        "{} has a new key. The node uses the old key until it is restarted, and then cannot vote on channels \
-         whose configs lack the new key; next: ordain config rotate",
+        "{} has a new key. The node will use the old key until it is restarted; after a restart it cannot \
+         vote on channels whose configs do not list the new key; next: ordain config rotate",
         file.display()
     );
     Reason::warning(Code::NewKey, text)
@@ -386,7 +386,7 @@ fn following(info: &ChannelInfo, reason: Option<String>) -> Option<Reason> {
     let trouble = info.reason.as_ref();
     if info.status == ChannelStatus::Onboarding {
         let trouble = trouble.map_or_else(String::new, |trouble| format!("; {trouble}"));
-        let text = format!("fetching blocks, {} are here{trouble}", info.height.0);
+        let text = format!("fetching blocks, {} stored so far{trouble}", info.height.0);
         return Some(Reason::blocking(Code::Onboarding, text));
     }
     trouble.map(|trouble| Reason::blocking(Code::Behind, trouble.as_str()))
@@ -429,7 +429,8 @@ fn leader(cluster: &ClusterStatus) -> Option<Reason> {
         }
         Some(leader) if leader == cluster.id && active < cluster.quorum => {
             let text = format!(
-                "this node is the leader, but only {active} of {members} consenters are responding, {} are needed",
+                "this node is the leader, but only {active} of {members} consenters are responding; a quorum \
+                 requires {}",
                 cluster.quorum
             );
             Some(Reason::blocking(Code::NoQuorum, text))
@@ -458,7 +459,7 @@ fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
     let outlook = match cluster.active.len().checked_sub(cluster.quorum) {
         None => String::new(), // the channel has stopped, which is reported separately
         Some(0) => "; if one more node fails, the channel stops".to_owned(),
-        Some(spare) => format!("; {spare} more may fail before the channel stops"),
+        Some(spare) => format!("; {spare} more can fail without stopping the channel"),
     };
     // Members that collect signatures communicate with each other, not only with the leader.
     let whom = if Requirements::for_type(&consensus.kind).signature_quorum {

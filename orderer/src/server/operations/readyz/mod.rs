@@ -69,7 +69,7 @@ async fn check_readiness(node: Arc<NodeProgram>) -> Report {
     });
     match tokio::time::timeout(DISK_TIME_MAX, check).await {
         Ok(Ok(report)) => report,
-        Ok(Err(error)) => blocked(format!("the check failed: {error}")),
+        Ok(Err(error)) => blocked(format!("the readiness check failed: {error}")),
         Err(_) => blocked(format!("the disk did not respond within {DISK_TIME_MAX:?}")),
     }
 }
@@ -114,7 +114,7 @@ impl ReadyzQuery {
         let missing: Vec<_> = self.channels.iter().filter(|name| !is_here(name)).collect();
         let missing = missing
             .first()
-            .map(|name| format!("channel {name} is not on this node"));
+            .map(|name| format!("channel {name} does not exist on this node"));
         if !self.channels.is_empty() {
             let channels = &mut report.channels;
             channels.retain(|channel| {

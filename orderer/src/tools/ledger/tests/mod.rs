@@ -347,11 +347,11 @@ fn unrelated_files_are_reported() {
     assert!(world.notes().iter().any(|note| note.contains("notes.txt")));
     let notes = world.verify().notes.join("\n");
     for text in [
-        "import that was not finished",
+        "is an incomplete import",
         "Not A Channel",
         "raft-three is pending",
         "late.join~",
-        "gone has begun",
+        "gone is incomplete",
     ] {
         assert!(notes.contains(text), "no {text:?} in {notes}");
     }
@@ -439,13 +439,13 @@ fn failed_import_leaves_nothing_behind() {
         block.metadata.as_mut().unwrap().metadata[1] = Bytes::from_static(b"\x0b\x02\x08\x03");
     });
     for (what, bytes, text) in [
-        ("cut", whole[..whole.len() - 1].to_vec(), "ends in the middle"),
+        ("cut", whole[..whole.len() - 1].to_vec(), "is truncated"),
         ("flipped", flipped(middle), ""),
-        ("late", copy(&blocks[1..]), "begins with block 0"),
+        ("late", copy(&blocks[1..]), "must start at block 0"),
         (
             "a gap",
             [copy(&blocks[..2]), copy(&blocks[3..])].concat(),
-            "where block 2 should be",
+            "expected block 2, found",
         ),
         ("unsigned", copy(&unsigned), "block 3"),
         ("slot 1 undecodable", copy(&undecodable), "metadata slot 1"),
