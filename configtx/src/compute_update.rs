@@ -23,7 +23,7 @@ pub enum ComputeUpdateError {
     #[error("the updated config has no channel group")]
     NoUpdatedGroup,
     /// The configs are equal except for versions.
-    #[error("the original and the updated config do not differ")]
+    #[error("the original and updated configs do not differ")]
     NoDifference,
 }
 

@@ -26,7 +26,7 @@ pub enum JoinError {
     #[error("cannot join: config has no policy {BLOCK_VALIDATION_PATH}")]
     NoBlockValidation,
     /// A new channel has a policy with an unknown rule.
-    #[error("cannot join: policy {policy} has a rule other than ANY, ALL and MAJORITY")]
+    #[error("cannot join: policy {policy} has a rule other than ANY, ALL or MAJORITY")]
     UnknownRule { policy: String },
 }
 
@@ -39,7 +39,7 @@ pub enum InvalidJoinBlock {
     #[error("block has no metadata")]
     NoMetadata,
     /// The data hash does not match, or there is no header.
-    #[error("data hash in the block's header is not the hash of its data")]
+    #[error("data hash in the block header does not match the block data")]
     DataHash,
     #[error("invalid config: {0}")]
     Config(#[from] BundleError),

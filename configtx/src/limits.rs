@@ -43,7 +43,7 @@ pub fn check_update_envelope(envelope: &[u8]) -> Result<(), LimitError> {
 /// Checks a serialized `common.ConfigUpdate` from a client.
 pub fn check_update(update: &[u8]) -> Result<(), LimitError> {
     let mistyped = usize::from(has_mistyped_entry(update));
-    LimitError::check(mistyped, 0, "map entries with a wrong wire type")?;
+    LimitError::check(mistyped, 0, "map entries with an invalid wire type")?;
     check_elements(update, usize::MAX, UPDATE_ELEMENTS_MAX)?;
     let sets = contents(update, READ_SET).chain(contents(update, WRITE_SET));
     check_trees(sets, update.len())
@@ -81,7 +81,7 @@ impl TreeSize {
                 continue;
             };
             self.groups += 1;
-            LimitError::check(level + 1, GROUP_LEVELS_MAX, "levels of groups")?;
+            LimitError::check(level + 1, GROUP_LEVELS_MAX, "levels of nested groups")?;
             contents(entry, ENTRY_VALUE).try_for_each(|below| self.add(below, level + 1))?;
         }
         Ok(())

@@ -74,7 +74,7 @@ pub enum MaintenanceError {
     /// The number of consenters would change along with the type.
     #[error(
         "invalid BFT consenter mapping configuration: value Orderers has {found} consenters, expected \
-         {expected}, as under the current consensus type"
+         {expected} to match the current consenter set"
     )]
     ConsenterCount {
         expected: usize,
@@ -88,7 +88,7 @@ pub enum MaintenanceError {
     )]
     ConsenterMissing { host: String, port: u32 },
     /// This node would not order the channel under the new type.
-    #[error("this node cannot order the channel after migration to {new}: {reason}")]
+    #[error("this node cannot order transactions on the channel after migration to {new}: {reason}")]
     NotOrdered { new: String, reason: String },
 }
 
@@ -97,11 +97,11 @@ pub enum MaintenanceError {
 pub enum WriteSetError {
     #[error("the write set is empty")]
     Empty,
-    #[error("it writes value /{ROOT}/{0}")]
+    #[error("the update writes value /{ROOT}/{0}")]
     ChannelValue(String),
-    #[error("it writes group /{ROOT}/{0}")]
+    #[error("the update writes group /{ROOT}/{0}")]
     ChannelGroup(String),
-    #[error("it does not write that value")]
+    #[error("the write set does not include ConsensusType")]
     NoConsensusType,
     #[error(
         "config update contains changes to groups within the Orderer group: it writes /{ROOT}/{ORDERER}/{0}"

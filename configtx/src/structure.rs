@@ -15,7 +15,7 @@ pub enum StructureError {
     #[error("group {path} is not allowed")]
     UnexpectedGroup { path: String },
     /// A value whose key is not allowed in its group.
-    #[error("unexpected key {key} among the values of {group}")]
+    #[error("unexpected key {key} in the values of {group}")]
     UnexpectedKey {
         /// The group that holds it.
         group: String,
@@ -46,7 +46,7 @@ pub enum StructureError {
     #[error("batch size {field} must be greater than 0")]
     BatchSizeZero { field: &'static str },
     /// The preferred size is above the limit.
-    #[error("preferred batch size {preferred} is above the absolute maximum {absolute}")]
+    #[error("preferred batch size {preferred} exceeds the absolute maximum {absolute}")]
     BatchSizeOrder {
         /// `preferred_max_bytes`.
         preferred: u32,
@@ -72,7 +72,7 @@ pub enum StructureError {
         org: String,
     },
     /// The value `ACLs` without a capability for it.
-    #[error("ACLs need application capability V1_2 or later")]
+    #[error("ACLs require application capability V1_2 or later")]
     AclsTooEarly,
     /// An organisation's MSP has no name.
     #[error("msp of {org} has an empty MSP ID")]

@@ -81,16 +81,16 @@ pub struct IllegalKey {
 /// The reason that a key is illegal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    #[error("it is empty")]
+    #[error("the name is empty")]
     Empty,
     /// Over [`NAME_BYTES_MAX`] bytes.
-    #[error("it is longer than {NAME_BYTES_MAX} bytes")]
+    #[error("the name is longer than {NAME_BYTES_MAX} bytes")]
     TooLong,
     /// `.` or `..`.
-    #[error("it is a reserved directory name")]
+    #[error("the name is a reserved directory name")]
     Dots,
     /// Something other than letters, digits, `.` and `-`.
-    #[error("it contains illegal characters")]
+    #[error("the name contains illegal characters")]
     IllegalCharacters,
 }
 

@@ -138,7 +138,7 @@ impl RelayRequest {
         // Rejects other encodings of the same request, which the channel would not accept.
         if request.encode_to_vec() != signed.body {
             return Err(RelayError::Signature(
-                "the signed request is not in canonical encoding",
+                "the signed request is not canonically encoded",
             ));
         }
         Ok(Self {

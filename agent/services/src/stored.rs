@@ -213,7 +213,7 @@ async fn an_agent_does_not_start_without_a_record_that_it_cannot_read() {
         };
         set(vec![0xff]).await.unwrap();
         let (_orderer, started) = start(&agent).await;
-        let told = started.err().expect("it does not start").to_string();
+        let told = started.err().expect("startup should fail").to_string();
         assert!(told.contains(&format!("the record {area}")), "{told}");
         set(kept[&key].clone()).await.unwrap();
     }

@@ -48,7 +48,7 @@ pub enum Checksum {
 
 /// The text or bytes are not a valid [`Account`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an account has 64 hexadecimal digits")]
+#[error("invalid account: expected 64 hexadecimal digits")]
 pub struct AccountError;
 
 /// The purpose of a signature.

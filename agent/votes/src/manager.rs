@@ -102,7 +102,7 @@ impl fmt::Display for ListenerState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Waiting => {
-                f.write_str("is waiting until the agent has caught up and its organisation is a voter")
+                f.write_str("is waiting for the agent to catch up and for its organisation to become a voter")
             }
             Self::Running => f.write_str("is running"),
             Self::Finished => f.write_str("has finished"),

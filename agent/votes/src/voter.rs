@@ -168,7 +168,7 @@ impl Voter {
             let next = match said {
                 Ok(next) => next,
                 Err(error) => {
-                    tracing::warn!("votes of {} are delayed: {error}", self.organisation);
+                    tracing::warn!("votes from {} are delayed: {error}", self.organisation);
                     sleep(PAUSE).await;
                     Some(from)
                 }
@@ -256,11 +256,11 @@ impl Voter {
                 // account.
                 Ok(Code::Ok | Code::Poor) => {}
                 Ok(code) => {
-                    tracing::debug!("votes of {} were rejected: {code}", voter.organisation);
+                    tracing::debug!("votes from {} were rejected: {code}", voter.organisation);
                     sleep(PAUSE).await;
                 }
                 Err(error) => {
-                    tracing::warn!("cannot send votes of {}: {error}", voter.organisation);
+                    tracing::warn!("cannot send votes for {}: {error}", voter.organisation);
                     sleep(PAUSE).await;
                 }
             }

@@ -39,7 +39,10 @@ impl Batches {
         if self.first.is_none() {
             self.first = Some(batch);
         } else {
-            assert!(self.second.is_none(), "one envelope led to three batches");
+            assert!(
+                self.second.is_none(),
+                "a single envelope should produce at most two batches"
+            );
             self.second = Some(batch);
         }
     }

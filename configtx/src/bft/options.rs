@@ -32,9 +32,9 @@ pub enum BftOptionsError {
     #[error("BFT option RequestBatchMaxBytes is {found}, expected at least {BATCH_BYTES_MIN}")]
     BatchBytes { found: u64 },
     /// The effective limit, `AbsoluteMaxBytes`, is too small.
-    #[error("AbsoluteMaxBytes of BatchSize is {found}, but a BFT channel needs at least {BATCH_BYTES_MIN}")]
+    #[error("BatchSize.AbsoluteMaxBytes is {found}, but a BFT channel requires at least {BATCH_BYTES_MIN}")]
     AbsoluteBytes { found: u32 },
-    #[error("BFT option LeaderRotation is on, so DecisionsPerLeader must be greater than 0")]
+    #[error("BFT option DecisionsPerLeader must be greater than 0 when LeaderRotation is enabled")]
     Rotation,
 }
 
@@ -70,14 +70,14 @@ fn check_batch_size(options: &Options, batch_size: &BatchSize) -> Result<(), Bft
     }
     let count = batch_size.max_message_count;
     for (low, value) in [
-        ("MaxMessageCount of BatchSize", u64::from(count)),
+        ("BatchSize.MaxMessageCount", u64::from(count)),
         ("RequestMaxBytes", options.request_max_bytes),
     ] {
         if value > u64::from(bytes) {
             return Err(BftOptionsError::Order {
                 low,
                 low_value: value.to_string(),
-                high: "AbsoluteMaxBytes of BatchSize",
+                high: "BatchSize.AbsoluteMaxBytes",
                 high_value: bytes.to_string(),
             });
         }
@@ -199,7 +199,7 @@ mod tests {
             ),
             (
                 |o| o.set_leader_rotation(Rotation::On),
-                "LeaderRotation is on, so DecisionsPerLeader must be greater than 0",
+                "DecisionsPerLeader must be greater than 0 when LeaderRotation is enabled",
             ),
         ];
         for (change, expected) in cases {
@@ -224,10 +224,9 @@ mod tests {
             result.map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(check(&options, size(10_240, 10_240)), Ok(()));
-        let small = "AbsoluteMaxBytes of BatchSize is 10239, but a BFT channel needs at least 10240";
+        let small = "BatchSize.AbsoluteMaxBytes is 10239, but a BFT channel requires at least 10240";
         assert_eq!(check(&options, size(1, 10_239)), Err(small.to_owned()));
-        let many = "BFT option MaxMessageCount of BatchSize (20000) must not be greater than AbsoluteMaxBytes of \
-                    BatchSize (10240)";
+        let many = "BFT option BatchSize.MaxMessageCount (20000) must not be greater than BatchSize.AbsoluteMaxBytes (10240)";
         assert_eq!(check(&options, size(20_000, 10_240)), Err(many.to_owned()));
         options.request_max_bytes = 10_241;
         assert!(check(&options, size(1, 10_240)).is_err());

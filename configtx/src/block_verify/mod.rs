@@ -38,14 +38,14 @@ pub enum BlockVerifyError {
         expected: BlockNumber,
         found: BlockNumber,
     },
-    #[error("previous hash of block {number} is not the hash of the block before it")]
+    #[error("previous hash of block {number} does not match the hash of the preceding block")]
     PreviousHash { number: BlockNumber },
     #[error("block {number} has {found} metadata slots, expected at least {METADATA_SLOTS_MIN}")]
     MetadataSlots { number: BlockNumber, found: usize },
     /// The block data is malformed.
     #[error("block {number}: {source}")]
     Data { number: BlockNumber, source: IllFormed },
-    #[error("data hash of block {number} is not the hash of its data")]
+    #[error("data hash of block {number} does not match its data")]
     DataHash { number: BlockNumber },
     /// The signature slot cannot be read.
     #[error("block {number}: {source}")]
@@ -62,7 +62,7 @@ pub enum BlockVerifyError {
         source: prost::DecodeError,
     },
     /// The signatures do not satisfy the policy.
-    #[error("signatures of block {number}: {source}")]
+    #[error("invalid signatures on block {number}: {source}")]
     Signatures {
         number: BlockNumber,
         source: PolicyError,

@@ -118,7 +118,7 @@ fn check_count(block: &Block, bundle: &Bundle) -> Result<(), PolicyError> {
     }
     Err(PolicyError::NotSatisfied {
         policy: BLOCK_VALIDATION_PATH.to_owned(),
-        reason: format!("the block has {found} signatures, and at most {limit} are accepted"),
+        reason: format!("the block has {found} signatures, exceeding the limit of {limit}"),
     })
 }
 

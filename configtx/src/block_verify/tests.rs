@@ -201,7 +201,7 @@ fn block_is_refused_only_above_64_signatures() {
             .map_err(|error| error.to_string())
     };
     assert_eq!(verify(64), Ok(()));
-    assert!(verify(65).unwrap_err().contains("at most 64"));
+    assert!(verify(65).unwrap_err().contains("limit of 64"));
 }
 
 #[test]

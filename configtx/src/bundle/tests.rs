@@ -140,7 +140,7 @@ fn channel_group_violations_are_reported() {
         ),
         (
             refused(|root| put(root, "Surprise", &none)),
-            "unexpected key Surprise among the values of /Channel",
+            "unexpected key Surprise in the values of /Channel",
         ),
         (
             refused(|root| drop(root.groups.insert("Extra".into(), ConfigGroup::default()))),
@@ -186,7 +186,7 @@ fn orderer_group_violations_are_reported() {
         ),
         (
             refused(|root| put(orderer(root), keys::BATCH_SIZE, &size(1, 2, 3))),
-            "preferred batch size 3 is above the absolute maximum 2",
+            "preferred batch size 3 exceeds the absolute maximum 2",
         ),
         (
             refused(|root| put(orderer(root), keys::BATCH_TIMEOUT, &timeout("2 s"))),
@@ -249,7 +249,10 @@ fn acls_need_their_capability() {
         put(application(root), keys::CAPABILITIES, &old);
         put(application(root), keys::ACLS, &Capabilities::default());
     });
-    assert!(found.contains("ACLs need application capability V1_2"), "{found}");
+    assert!(
+        found.contains("ACLs require application capability V1_2"),
+        "{found}"
+    );
 }
 
 #[test]

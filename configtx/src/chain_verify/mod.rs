@@ -34,7 +34,7 @@ pub enum ChainError {
     #[error(transparent)]
     Block(#[from] BlockVerifyError),
     /// The block's config is invalid, or does not follow from the current config.
-    #[error("config in block {number}: {source}")]
+    #[error("invalid config in block {number}: {source}")]
     Config {
         number: BlockNumber,
         source: Box<CommitError>,
@@ -57,7 +57,7 @@ pub enum ChainError {
         due: BlockNumber,
     },
     /// The two metadata slots that hold the last config index disagree.
-    #[error("block {number} has a different last config index in metadata slot 1 than in slot 0")]
+    #[error("block {number} has conflicting last config indexes in metadata slots 0 and 1")]
     LastConfigs { number: BlockNumber },
     #[error("block {number} belongs to channel {found}, expected {expected}")]
     Channel {

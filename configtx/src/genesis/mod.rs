@@ -163,7 +163,7 @@ pub enum GenesisError {
         addresses: String,
     },
     /// BFT without capability `V3_0`.
-    #[error("/Channel/Orderer/ConsensusType: BFT needs channel capability V3_0")]
+    #[error("/Channel/Orderer/ConsensusType: BFT requires channel capability V3_0")]
     BftWithoutV3,
     /// An orderer organisation has no endpoints although capability `V3_0` requires them.
     #[error(

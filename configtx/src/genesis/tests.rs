@@ -300,7 +300,7 @@ fn incomplete_profile_reports_missing_part() {
                     options: None,
                 };
             },
-            "/Channel/Orderer/ConsensusType: BFT needs channel capability V3_0",
+            "/Channel/Orderer/ConsensusType: BFT requires channel capability V3_0",
         ),
     ];
     for (change, expected) in cases {

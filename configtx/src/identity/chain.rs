@@ -41,7 +41,7 @@ pub enum ChainError {
     #[error("certificate {subject} or its chain does not have the certificate policies that its CAs require")]
     Policies { subject: String },
     /// Chains exist, but none allows the usage.
-    #[error("certificate {subject} or its chain does not allow the needed extended key usage")]
+    #[error("certificate {subject} or its chain does not allow the required extended key usage")]
     Usage { subject: String },
     /// The certificate has more than one chain, so its issuer is ambiguous.
     #[error("certificate {subject} has {chains} chains, but exactly one is required")]
@@ -55,7 +55,7 @@ pub enum ChainError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFault {
     /// The candidate may not issue certificates, or its key did not produce the signature.
-    #[error("did not issue it")]
+    #[error("did not sign the certificate or is not a CA")]
     NotSigned,
     /// A critical extension is not understood.
     #[error("has an unsupported critical extension")]
@@ -76,7 +76,7 @@ pub enum LinkFault {
 
 fn hint(fault: Option<LinkFault>) -> String {
     fault
-        .map(|fault| format!(" (a certificate of that name {fault})"))
+        .map(|fault| format!(" (a candidate issuer with that name {fault})"))
         .unwrap_or_default()
 }
 

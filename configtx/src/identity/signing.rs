@@ -37,7 +37,7 @@ pub enum SigningIdentityError {
     #[error(transparent)]
     Key(#[from] KeyError),
     /// The key does not match the certificate.
-    #[error("the private key does not belong to certificate {subject}")]
+    #[error("the private key does not match certificate {subject}")]
     Mismatch { subject: String },
 }
 

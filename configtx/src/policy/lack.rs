@@ -23,7 +23,7 @@ impl Policy {
         match identities.iter().find(is_unfit) {
             Some(unfit) => misfit(unfit, &asked),
             None => format!(
-                "only {} of {given} signatures were accepted, and more are required",
+                "not enough valid signatures: only {} of {given} signatures were accepted",
                 identities.len()
             ),
         }
@@ -52,7 +52,7 @@ impl Policy {
     }
 }
 
-/// `Org1MSP (OU=peer) is none of Org1MSP.admin, Org1MSP.client`
+/// `Org1MSP (OU=peer) matches none of Org1MSP.admin, Org1MSP.client`
 fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
     if let Err(fault) = identity.validate() {
         return fault.to_string();
@@ -76,14 +76,14 @@ fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
         roles = listed(asked.iter().map(ToString::to_string));
     }
     if roles.is_empty() {
-        return "no identity can satisfy it".to_owned();
+        return "no identity can satisfy the policy".to_owned();
     }
     let hint = if lacks_node_ous {
         "; NodeOUs are not enabled in its MSP, so OUs do not map to roles"
     } else {
         ""
     };
-    format!("{msp_id} ({units}) is none of {roles}{hint}")
+    format!("{msp_id} ({units}) matches none of {roles}{hint}")
 }
 
 /// Joins the first distinct items of `all`.

@@ -51,7 +51,7 @@ pub enum PolicyFault {
     #[error("has an empty rule")]
     NoRule,
     /// A rule refers to a principal index that is out of range.
-    #[error("refers to principal {index}, but has only {principals}")]
+    #[error("refers to principal {index}, but defines only {principals} principals")]
     Index { index: i32, principals: usize },
 }
 

@@ -62,7 +62,7 @@ impl<'a> Parser<'a> {
             return Err(Fault::TooDeep);
         }
         let wanted = self.gate_name()?;
-        self.punctuation('(', "( after the gate's name")?;
+        self.punctuation('(', "'(' after the gate name")?;
         let number = match wanted {
             Required::Number => self.count()?,
             Required::All | Required::One => 0,
@@ -117,7 +117,7 @@ impl<'a> Parser<'a> {
         let n = text.parse().ok().filter(|_| digits);
         let n = n.ok_or_else(|| self.expected("a number"))?;
         self.rest = after;
-        self.punctuation(',', ", after the number")?;
+        self.punctuation(',', "',' after the number")?;
         Ok(n)
     }
 

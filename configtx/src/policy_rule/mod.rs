@@ -73,19 +73,19 @@ pub enum Fault {
     #[error("principal {found:?} does not end in .member, .admin, .client, .peer or .orderer")]
     Role { found: String },
     /// A principal whose MSP id a rule cannot express.
-    #[error("MSP id {found:?} in a rule may contain only letters, digits, dots and dashes")]
+    #[error("MSP ID {found:?} in a rule may contain only letters, digits, dots and dashes")]
     MspId { found: String },
     /// A gate has no arguments.
-    #[error("a gate needs at least one principal or gate in it")]
+    #[error("a gate must contain at least one principal or nested gate")]
     Empty,
     /// The gate requires more signatures than it has arguments.
-    #[error("{n} of {arguments} can never be satisfied")]
+    #[error("a threshold of {n} out of {arguments} can never be satisfied")]
     TooMany {
         /// The required number.
         n: u32,
         arguments: usize,
     },
-    #[error("gates are nested deeper than {GATES_NESTED_MAX}")]
+    #[error("gates are nested more than {GATES_NESTED_MAX} levels deep")]
     TooDeep,
 }
 

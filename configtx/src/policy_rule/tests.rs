@@ -73,19 +73,23 @@ fn invalid_rule_is_rejected_with_its_column() {
     let cases = [
         ("or('A.admin')", 1, "unknown gate \"or\""),
         ("OR('A.admin'", 13, "expected , or ), found the end of the rule"),
-        ("OR()", 5, "a gate needs at least one"),
-        ("OutOf(1)", 8, "expected , after the number, found ')'"),
-        ("OutOf(1,)", 10, "a gate needs at least one"),
-        ("OutOf(3, 'A.admin')", 20, "3 of 1 can never be satisfied"),
+        ("OR()", 5, "a gate must contain at least one"),
+        ("OutOf(1)", 8, "expected ',' after the number, found ')'"),
+        ("OutOf(1,)", 10, "a gate must contain at least one"),
+        (
+            "OutOf(3, 'A.admin')",
+            20,
+            "a threshold of 3 out of 1 can never be satisfied",
+        ),
         ("OutOf(-1, 'A.admin')", 7, "expected a number, found '-'"),
         ("OutOf('+1', 'A.admin')", 7, "expected a number"),
         ("OutOf(4294967296, 'A.admin')", 7, "expected a number"),
         ("OR('A.boss')", 4, "principal \"A.boss\" does not end in"),
         ("OR('A.Admin')", 4, "does not end in"),
         ("OR('admin')", 4, "does not end in"),
-        ("OR('.admin')", 4, "MSP id \"\""),
-        ("OR('Org1_MSP.admin')", 4, "MSP id \"Org1_MSP\""),
-        ("OR('K\u{f6}ln.admin')", 4, "MSP id"),
+        ("OR('.admin')", 4, "MSP ID \"\""),
+        ("OR('Org1_MSP.admin')", 4, "MSP ID \"Org1_MSP\""),
+        ("OR('K\u{f6}ln.admin')", 4, "MSP ID"),
         ("OR('A.admin\")", 4, "a closing quote"),
         ("OR(,)", 4, "expected a principal"),
         ("OR('A.admin',,)", 14, "expected a principal"),
@@ -93,7 +97,7 @@ fn invalid_rule_is_rejected_with_its_column() {
         ("OR('A.admin') x", 15, "expected the end of the rule, found 'x'"),
         ("'A.admin'", 1, "expected a gate such as OR(...), found '\\''"),
         ("", 1, "expected a gate"),
-        ("OR", 3, "expected ( after the gate's name"),
+        ("OR", 3, "expected '(' after the gate name"),
         ("\u{e9}\u{e9}('A.admin')", 1, "unknown gate"),
     ];
     for (rule, column, text) in cases {
@@ -115,7 +119,7 @@ fn nesting_limit_matches_what_nodes_can_decode() {
 #[test]
 fn error_shows_excerpt_of_long_rule() {
     let deep = parse_signature(&"OR(".repeat(5000)).unwrap_err().to_string();
-    assert!(deep.starts_with("signature rule \"OR(OR(") && deep.contains("deeper than 32"));
+    assert!(deep.starts_with("signature rule \"OR(OR(") && deep.contains("more than 32 levels deep"));
     assert!(deep.len() < 300, "{} bytes", deep.len());
     let principals = |count: usize| "'Org1MSP.peer', ".repeat(count);
     let rule = format!("OR({}Wrong, {}'A.peer')", principals(50), principals(50));

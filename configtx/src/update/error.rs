@@ -26,13 +26,14 @@ pub enum UpdateError {
     Key { set: Set, source: IllegalKey },
     /// The read set has an element that the config lacks.
     #[error(
-        "read set has {element}, which the current config does not have; compute the update from the newest config"
+        "read set contains {element}, which does not exist in the current config; recompute the update from \
+         the latest config"
     )]
     ReadMissing { element: Key },
     /// The update was computed from a different config.
     #[error(
-        "read set has {element} at version {found}, but the current config has it at version {current}; compute the \
-         update from the newest config"
+        "read set has {element} at version {found}, but the current version is {current}; recompute the \
+         update from the latest config"
     )]
     ReadVersion {
         element: Key,
@@ -54,11 +55,11 @@ pub enum UpdateError {
         reason: KeyError,
     },
     /// A new element has a version other than 0.
-    #[error("{element} is new and written at version {found}, expected 0")]
+    #[error("new element {element} is written at version {found}, expected 0")]
     NewVersion { element: Key, found: u64 },
     /// A changed element that is not written at the next version.
     #[error(
-        "{element} is written at version {found}, expected {}: the current config has it at version {current}",
+        "{element} is written at version {found}, expected {} (current version is {current})",
         current.wrapping_add(1)
     )]
     Version {

@@ -76,7 +76,7 @@ pub enum IntakeRefusal {
         elements: Vec<Key>,
     },
     /// This node would drop a field that other nodes keep, so their configs would differ.
-    #[error("cannot compute the new config: {field} is not known to this node")]
+    #[error("cannot compute the new config: {field} is not recognised by this node")]
     UnknownField {
         /// The field, in the update or in the current config block.
         field: UnknownField,
@@ -85,14 +85,15 @@ pub enum IntakeRefusal {
     #[error("invalid signer of the update: {0}")]
     Signer(#[source] IdentityError),
     /// An implicit policy with an unknown rule.
-    #[error("policy {policy} has a rule other than ANY, ALL and MAJORITY")]
+    #[error("policy {policy} has a rule other than ANY, ALL or MAJORITY")]
     UnknownRule { policy: String },
     /// There would be no policy for block signatures.
-    #[error("the new config has no policy {BLOCK_VALIDATION_PATH}, so no block could be verified any more")]
+    #[error("the new config has no policy {BLOCK_VALIDATION_PATH}, so blocks could no longer be verified")]
     NoBlockValidation,
     /// Go programs could not process the config block.
     #[error(
-        "peers and other orderers could not read the new config and would halt permanently at its block: {0}"
+        "peers and other orderers would be unable to read the new config and would halt permanently at the \
+         config block: {0}"
     )]
     Unreadable(#[from] Unreadable),
 }

@@ -140,7 +140,7 @@ fn unknown_policy_rule_fails_intake_but_commits() {
     });
     assert_eq!(
         propose(&current, &update).unwrap_err().to_string(),
-        "policy /Channel/Orderer/Odd has a rule other than ANY, ALL and MAJORITY"
+        "policy /Channel/Orderer/Odd has a rule other than ANY, ALL or MAJORITY"
     );
     assert!(commit(&current, &update, |_| {}).is_ok());
 }
@@ -214,7 +214,7 @@ fn unknown_field_fails_intake() {
     let error = propose_config_update(&current, data.clone()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "cannot compute the new config: field 99 in config update/write_set is not known to this node"
+        "cannot compute the new config: field 99 in config update/write_set is not recognised by this node"
     );
     let config = Update::read(data.clone())
         .unwrap()

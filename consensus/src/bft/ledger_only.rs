@@ -56,7 +56,7 @@ pub(super) fn mark_incomplete(id: ConsenterId) -> LogWrite {
     LogWrite {
         identity: Some(Identity::without_log(
             id,
-            "the log lacks votes that this member has signed".to_owned(),
+            "the log is missing votes that this member has signed".to_owned(),
         )),
         ..LogWrite::default()
     }
@@ -120,18 +120,18 @@ impl StoppedLog for StoppedBft {
         };
         match kept(&log) {
             VoteHistory::Copy => LogCheck::Loss(
-                "the vote log is a copy: this member votes again once the others have decided more blocks; \
-                 if all members were moved or restored, use `orderer ledger accept-copy`"
+                "the vote log is a copy: this member will resume voting once the other members have decided \
+                 more blocks; if all members were moved or restored, run `orderer ledger accept-copy`"
                     .to_owned(),
             ),
             VoteHistory::Nothing if lacks_votes(&log, end) => LogCheck::Note(
-                "this node is a consenter without a vote log: it votes again once the others have decided more \
-                 blocks"
+                "this node is a consenter without a vote log: it will resume voting once the other members \
+                 have decided more blocks"
                     .to_owned(),
             ),
             _ if lacks_votes(&log, end) => LogCheck::Loss(
-                "the newest records are missing from the vote log: this member votes again once the others have decided \
-                 more blocks"
+                "the newest records are missing from the vote log: this member will resume voting once the \
+                 other members have decided more blocks"
                     .to_owned(),
             ),
             VoteHistory::Nothing | VoteHistory::OtherType => LogCheck::Good,

@@ -160,7 +160,7 @@ impl Notices {
                  and including block [{last}]"),
             Notice::Evicted { number } => {
                 log!(self info CONSENSUS: "Evicted in reconfiguration, shutting down");
-                log!(self warn CHAIN: "Block [{number}] has removed this node from the consenters");
+                log!(self warn CHAIN: "Block [{number}] removed this node from the consenter set");
             }
             Notice::TypeChanged { number, kind } => log!(self info CHAIN:
                 "Block [{number}] changes the consensus type to {kind}: stopping this chain"),
@@ -168,9 +168,10 @@ impl Notices {
                 log!(self debug CONSENSUS: "Rejected a message from consenter {from}: {reason}");
             }
             Notice::Silent { until } => log!(self warn CHAIN:
-                "This member has no usable log and may have forgotten votes: it votes again once the others have \
-                 decided sequence {until} or changed the view. On an idle channel, send envelopes until then. If the others \
-                 have no quorum, see `orderer ledger accept-copy --help`"),
+                "This member has no usable log and may have lost earlier votes: it will resume voting once \
+                 the other members have decided sequence {until} or changed the view. If the channel is \
+                 idle, send envelopes until then. If the other members have no quorum, see `orderer ledger \
+                 accept-copy --help`"),
             Notice::VotesAgain => log!(self info CHAIN: "This member has resumed voting"),
         }
     }

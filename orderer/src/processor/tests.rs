@@ -60,7 +60,7 @@ fn idemix_member_writes_only_with_its_proven_pseudonym() {
         process_on(&rules, testing::idemix_vector("message-member.pb")).unwrap();
         let error = process_on(&rules, testing::idemix_vector("message-mismatch.pb")).unwrap_err();
         assert_eq!(error.status(), Status::Forbidden);
-        assert!(error.to_string().contains("another pseudonym"), "{error}");
+        assert!(error.to_string().contains("a different pseudonym"), "{error}");
     }
     // The BFT vectors and this channel share the ECDSA organisations.
     process_on(&rules, testing::message(&testing::bft_client(), "idemix", "x")).unwrap();
@@ -116,7 +116,7 @@ fn error_texts_match_those_clients_compare() {
     );
     assert!(text(testing::message(&testing::stranger(), "ch", "x")).ends_with(": permission denied"));
     let refused = text(testing::message(&testing::peer(), "ch", "x"));
-    let begin = "policy /Channel/Writers is not satisfied: Org1MSP (OU=peer) is none of Org1MSP.";
+    let begin = "policy /Channel/Writers is not satisfied: Org1MSP (OU=peer) matches none of Org1MSP.";
     assert!(
         refused.starts_with(begin) && refused.ends_with(": permission denied"),
         "{refused}"

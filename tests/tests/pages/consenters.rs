@@ -296,7 +296,7 @@ fn genesis_block_that_cannot_order_is_not_joined() {
 
     // Other tools can join a node with this block, and `ordain doctor` then reports the cause.
     network.join_unchecked(1, "mistyped.block");
-    network.assert_fails("ordain doctor", "does not name an orderer organisation");
+    network.assert_fails("ordain doctor", "does not match any orderer organisation");
 }
 
 #[test]

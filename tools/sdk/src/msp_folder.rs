@@ -171,7 +171,7 @@ mod tests {
         fs::write(folder.path().join("keystore/.DS_Store"), [0xff, 0]).unwrap();
         let error = signing_identity(folder.path(), "Org1MSP").unwrap_err();
         assert!(
-            error.to_string().contains("does not belong to certificate"),
+            error.to_string().contains("does not match certificate"),
             "{error}"
         );
 

@@ -462,12 +462,12 @@ Relay:
         for part in [
             "Relay.Services has 'weather'",
             "Relay.Services has 'maps=ftp://maps'",
-            "Relay.Services has 'routes=http://r/?…', but the URL has a query",
+            "Relay.Services has 'routes=http://r/?…', but the URL must not contain a query",
             "invalid entry 'weather=much' in Relay.LowestPrices",
             "Relay.LowestPrices lists tides",
             "Relay.IdleTime must be greater than 0",
             "others could spend the account's funds",
-            "invalid entry 'shop' in Relay.Gateway.Suppliers: an account has 64 hexadecimal digits",
+            "invalid entry 'shop' in Relay.Gateway.Suppliers: invalid account: expected 64 hexadecimal digits",
         ] {
             assert!(report.contains(part), "no {part:?} in {report}");
         }

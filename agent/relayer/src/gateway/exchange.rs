@@ -59,7 +59,11 @@ impl fmt::Display for Failure {
             | Self::Lost(why)
             | Self::Nothing(why)
             | Self::Unknown(why) => f.write_str(why),
-            Self::Failed(response) => write!(f, "its back end failed with status {}", response.status()),
+            Self::Failed(response) => write!(
+                f,
+                "the supplier's back end failed with status {}",
+                response.status()
+            ),
         }
     }
 }
@@ -114,12 +118,12 @@ impl ResponseCheck {
         let supplier = &self.lane.supplier;
         if !signatures.contains_key(&RELAY) {
             tracing::warn!(
-                "supplier {} sent a response without a signature and is paused for a minute; next: if its \
-                 agent is behind an HTTP proxy, ask its operator to forward trailers",
+                "supplier {} sent a response without a signature; pausing requests to it for one minute; \
+                 next: if its agent is behind an HTTP proxy, ask its operator to forward trailers",
                 supplier.account
             );
             self.lane.decline();
-            return "its response has no signature";
+            return "the response has no signature";
         }
         tracing::warn!(
             "supplier {} sent a response with an invalid signature and will receive no more requests",
@@ -127,7 +131,7 @@ impl ResponseCheck {
         );
         supplier.distrust();
         self.lane.leave();
-        "its response has an invalid signature"
+        "the response has an invalid signature"
     }
 
     /// Returns a streaming body that is aborted at the end if the signature is invalid.
@@ -177,7 +181,8 @@ impl Shared {
         until: Instant,
     ) -> Result<Response<Body>, Failure> {
         let uri = lane.supplier.base().and_then(|base| base.join(&head.uri));
-        let uri = uri.ok_or_else(|| Failure::Nothing("its address is not a valid URL".to_owned()))?;
+        let uri =
+            uri.ok_or_else(|| Failure::Nothing("the supplier's address is not a valid URL".to_owned()))?;
         let mut payload = PayloadHash::of_request(&head.method, &uri);
         payload.add(body);
         let mut request = Request::new(whole(body.clone()));
@@ -220,7 +225,7 @@ impl Shared {
     ) -> Result<Exchange<'a>, Failure> {
         if !lane.supplier.may_sign(until).await {
             return Err(Failure::Again(
-                "it has served too few of the recent requests".to_owned(),
+                "the supplier has served too few recent requests".to_owned(),
             ));
         }
         let number = self.number(lane).await?;
@@ -265,7 +270,9 @@ impl Shared {
             let lane = Arc::clone(lane);
             self.tasks.spawn(async move {
                 if let Err(error) = lane.numbers.renew().await {
-                    tracing::warn!("{error}; requests will wait until their numbers are reserved");
+                    tracing::warn!(
+                        "{error}; requests are delayed until more request numbers can be reserved"
+                    );
                 }
             });
         }
@@ -286,7 +293,7 @@ impl Shared {
         let begun = begun.map_err(|error| {
             expected.lane.supplier.failed();
             expected.lane.supplier.refused();
-            Failure::Unknown(format!("its response was interrupted: {error}"))
+            Failure::Unknown(format!("the response was interrupted: {error}"))
         })?;
         let in_head = HeaderMap::from_iter(head.headers.remove(&RELAY).map(|value| (RELAY.clone(), value)));
         drop_connection_headers(&mut head.headers);
@@ -340,7 +347,7 @@ async fn refused(
         Ok(PartialBody::Whole(bytes, _)) => String::from_utf8_lossy(&bytes).trim().to_owned(),
         _ => String::new(),
     };
-    let why = format!("it refused the request ({name}): {text}");
+    let why = format!("the supplier refused the request ({name}): {text}");
     match name {
         "Session" | "Busy" => Failure::Again(why),
         DOWN => Failure::Lost(why),

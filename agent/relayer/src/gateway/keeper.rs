@@ -245,8 +245,9 @@ impl Shared {
         let service = self.acceptable_service()?;
         if self.are_too_many_idle() {
             return Err(format!(
-                "no supplier accepts requests in {IDLE_MAX} sessions, and a new session would reserve more \
-                 funds; next: wait until a supplier recovers or a session ends (`ordain-agent relay status`)"
+                "{IDLE_MAX} funded sessions already have no supplier that accepts requests, and a new \
+                 session would reserve more funds; next: wait until a supplier recovers or a session ends \
+                 (`ordain-agent relay status`)"
             ));
         }
         if self.is_anyone_lost() || suppliers.iter().any(|supplier| supplier.was_lost()) {
@@ -260,13 +261,13 @@ impl Shared {
         if suppliers.is_empty() {
             let others = self.offering().map_err(failed)?;
             if others.iter().any(|supplier| supplier.base().is_none()) {
-                return Err("the service is offered at an address of this machine; next: set \
-                     Relay.Gateway.CallsLoopback if this is intended"
+                return Err("the service is offered at a loopback address; next: set Relay.Gateway.CallsLoopback if this \
+                     is intended"
                     .to_owned());
             }
             return Err(
-                "no allowed supplier offers the service and accepts requests; next: try again in a few \
-                 seconds, or list its suppliers (`ordain-agent relay service list`)"
+                "no allowed supplier of the service is accepting requests; next: try again in a few seconds, \
+                 or list its suppliers (`ordain-agent relay service list`)"
                     .to_owned(),
             );
         }
@@ -291,14 +292,14 @@ impl Shared {
         let Service { asset, price, .. } = &service;
         if !self.asset.allows(asset) {
             return Err(format!(
-                "a request costs {price} {asset}, but this gateway pays only in {chosen}; next: to pay in {asset}, name it in the \
-                 gateway's stake and highest price, as {asset}=AMOUNT"
+                "a request costs {price} {asset}, but this gateway pays only in {chosen}; next: to pay in \
+                 {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT"
             ));
         }
         if self.settings.price_max.is_some_and(|most| *price > most) {
             return Err(format!(
-                "a request costs {price} {asset}, which exceeds this gateway's highest price; next: raise \
-                 the highest price"
+                "a request costs {price} {asset}, which exceeds this gateway's maximum price; next: raise \
+                 the maximum price"
             ));
         }
         Ok(service)
@@ -426,10 +427,10 @@ impl Shared {
         };
         if challenge.path.is_empty() {
             tracing::warn!(
-                "challenging supplier {supplier} to prove some of the {count} requests that it claims"
+                "requesting proofs from supplier {supplier} for a sample of its {count} claimed requests"
             );
         } else {
-            tracing::info!("challenging the sample of {count} requests that supplier {supplier} claims");
+            tracing::info!("challenging the {count} sampled requests claimed by supplier {supplier}");
         }
         let message = signed(&self.key, CHALLENGE, self.channel.tag(), &challenge);
         let message = RelayMessage {
@@ -438,7 +439,9 @@ impl Shared {
         let submitting = self.channel.submit(&key, message);
         match self.over.run_until_cancelled(submitting).await {
             Some(Ok(Code::Ok | Code::Same)) | None => {}
-            Some(Ok(code)) => tracing::error!("the challenge of supplier {supplier} was rejected: {code}"),
+            Some(Ok(code)) => {
+                tracing::error!("the challenge against supplier {supplier} was rejected: {code}")
+            }
             Some(Err(error)) => tracing::error!("cannot challenge supplier {supplier}: {error}"),
         }
     }

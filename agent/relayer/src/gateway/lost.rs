@@ -27,7 +27,7 @@ impl Shared {
         };
         if !was_lost {
             tracing::warn!(
-                "supplier {} is unreachable and receives no requests until it recovers: {why}",
+                "supplier {} is unreachable and will receive no requests until it recovers: {why}",
                 supplier.account
             );
         }

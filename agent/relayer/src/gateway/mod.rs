@@ -92,8 +92,7 @@ pub enum GatewayError {
     NoSession(String),
     /// No supplier is reachable.
     #[error(
-        "the suppliers cannot be reached and the gateway keeps probing them; there is no session with other \
-         suppliers: {0}"
+        "the suppliers cannot be reached (still retrying), and no session with other suppliers is available: {0}"
     )]
     Lost(String),
     /// There was no valid response. The request may have been executed.

@@ -37,8 +37,8 @@ pub(super) fn refusal(headers: &HeaderMap, names: &[String]) -> Option<String> {
         None => matches!(text(FETCH_SITE), Some("cross-site" | "same-site")),
     };
     is_foreign.then(|| {
-        "a web page of another site may not spend this account's funds; next: call the gateway from a \
-         program, or add the page's host to Relay.Gateway.Hosts"
+        "cross-site requests are not allowed to spend this account's funds; next: use a non-browser client, \
+         or add the page's host to Relay.Gateway.Hosts"
             .to_owned()
     })
 }

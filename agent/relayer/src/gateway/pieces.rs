@@ -97,11 +97,11 @@ impl Pieces {
     async fn ask_next(&mut self) -> Result<(), Fault> {
         if !self.piece.is_full(self.bytes, self.begin.elapsed()) {
             self.lane.leave();
-            return Err("a piece was shorter than offered".into());
+            return Err("a response piece was shorter than the size in the supplier's offer".into());
         }
         let left = self.left.checked_sub(1);
         self.left = left.ok_or(
-            "the response has more pieces than this gateway pays for; next: raise Relay.Gateway.MostPieces \
+            "the response exceeds this gateway's limit on paid pieces; next: raise Relay.Gateway.MostPieces \
              if the cost is acceptable",
         )?;
         let mut request = Request::new(whole(Bytes::new()));
@@ -121,7 +121,7 @@ impl Pieces {
         }
         if status != self.status {
             self.lane.supplier.refused();
-            return Err(format!("the next piece has status {status}").into());
+            return Err(format!("the next response piece has unexpected status {status}").into());
         }
         let expected = ResponseCheck::new(&self.shared, &self.lane, &exchange);
         let Exchange {

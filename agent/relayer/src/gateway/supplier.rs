@@ -213,7 +213,7 @@ impl Supplier {
         let mut health = self.health.lock();
         if health.reach == Reachability::Found {
             health.reach = Reachability::Good;
-            tracing::info!("supplier {} serves requests again", self.account);
+            tracing::info!("supplier {} is serving requests again", self.account);
         }
     }
 

@@ -213,7 +213,7 @@ impl RelayMeter {
         let stored = (counts.written + 1).saturating_mul(session.terms.weight(header));
         if requests.saturating_mul(header.price).max(stored) > header.share {
             return Err(RelayError::OverShare(
-                "this supplier's share of the session is used up",
+                "this supplier's share of the session budget is exhausted",
             ));
         }
         self.secure_bond(session, self.bond(session, counts.possible_leaves() + 1))?;
@@ -259,7 +259,7 @@ impl RelayMeter {
         let needed = others.fold(bond, |sum, (_, (_, bond))| sum.saturating_add(*bond));
         if needed > free {
             return Err(RelayError::OverShare(
-                "this supplier has too little free stake for the bond of one more request",
+                "this supplier has insufficient free stake to cover the bond for another request",
             ));
         }
         bonds.insert(session.id, (header.asset.clone(), bond));

@@ -193,7 +193,7 @@ impl Admission {
         }
         // An oversized leaf cannot be proven, which would forfeit the bond.
         if asked.payload_hash.len() != size_of::<Hash>() {
-            return Err(RelayError::Signature("its payload hash is not a SHA-256 hash"));
+            return Err(RelayError::Signature("the payload hash is not a SHA-256 hash"));
         }
         if request
             .payload_hash

@@ -34,7 +34,7 @@ static FACTORIES: Mutex<BTreeMap<String, Factory>> = Mutex::new(BTreeMap::new())
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RegisterError {
-    #[error("cannot register the relay server {0:?}: the name is taken")]
+    #[error("cannot register the relay server {0:?}: the name is already registered")]
     Taken(String),
     #[error("cannot register the relay server {0:?}: a name must not be empty or contain a colon")]
     InvalidName(String),

@@ -42,7 +42,7 @@ impl PausedResponses {
         {
             let mut paused = self.0.lock();
             if paused.len() >= RESTS_MAX {
-                return Err("too many responses are waiting for their next piece to be requested".into());
+                return Err("too many partially delivered responses are pending".into());
             }
             paused.insert(key.clone(), rest);
         }

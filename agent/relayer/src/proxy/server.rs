@@ -159,7 +159,7 @@ impl RelayHandler {
             // The reason names local files, so it is only logged.
             return text(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                "this supplier cannot serve requests at the moment; next: try another supplier, or retry later",
+                "this supplier is temporarily unable to serve requests; next: try another supplier, or retry later",
             );
         };
         if let Some(refused) = self.admission.counts.refused.get(name) {
@@ -191,8 +191,8 @@ fn unanswered(error: &CallError) -> Response<Body> {
 }
 
 const NO_PIECES: RelayError = RelayError::Piece(
-    "this service is paid in pieces, which this gateway does not support; next: upgrade the gateway, or use \
-     another supplier",
+    "this service bills per response piece, which this gateway does not support; next: upgrade the gateway, \
+     or use another supplier",
 );
 
 /// Verifies the hash of a small body. A large body is verified while it is streamed, and aborted on a mismatch.

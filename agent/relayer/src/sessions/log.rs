@@ -38,7 +38,7 @@ impl Log {
         if length > log.end {
             let cut = length - log.end;
             tracing::warn!(
-                "{}: truncating the last {cut} bytes, an incomplete record left by a crash",
+                "{}: truncating an incomplete trailing record ({cut} bytes) left by a crash",
                 path.display()
             );
             log.file.set_len(log.end)?;

@@ -40,7 +40,7 @@ impl Shared {
         loop {
             let height = self.channel.now().height;
             if let Err(error) = self.commit_all().await {
-                tracing::warn!("cannot commit to a sampled session, will retry: {error}");
+                tracing::warn!("cannot submit the commitment for a sampled session, will retry: {error}");
                 sleep(self.settings.pause).await;
             }
             self.channel.beyond(height).await;
@@ -113,9 +113,9 @@ impl Shared {
                 );
                 match timeout(SKIPPED_TIMEOUT, self.records.write(Writes::from([record]))).await {
                     Ok(Ok(())) => stored = skipped,
-                    Ok(Err(error)) => tracing::warn!("cannot store the numbers of served requests: {error}"),
+                    Ok(Err(error)) => tracing::warn!("cannot persist the served request numbers: {error}"),
                     Err(_) => {
-                        tracing::warn!("storing the numbers of served requests timed out; check the disk");
+                        tracing::warn!("timed out persisting the served request numbers; check the disk");
                     }
                 }
             }

@@ -216,8 +216,8 @@ impl Shared {
         let showing = self.blocking(move || {
             let mut tree = open()?;
             if tree.get_claim_root() != Root::from_bytes(&claimed.root) {
-                let text = "cannot prove the claim: its root does not match the local tree; the disk was restored, or \
-                     another agent made the claim";
+                let text = "cannot prove the claim: its root does not match the local tree; either the data was \
+                     restored from a backup, or another agent submitted the claim";
                 return Err(StepError::Refused(text.to_owned()));
             }
             let proof = |asked: &Challenged| {
@@ -290,10 +290,10 @@ impl Shared {
             }
             Outcome::Unclaimed => "no claim was included in a block in time",
             Outcome::Silent if record.terms().bond_covers_claim => {
-                "a challenge was not answered in time, and the bond is lost"
+                "a challenge was not answered in time, so the bond was forfeited"
             }
             Outcome::Silent => "the challenged leaves were not proven in time",
-            Outcome::Forged => "the channel rejected a proven leaf, and the bond is lost",
+            Outcome::Forged => "the channel rejected a leaf proof, so the bond was forfeited",
         };
         counts.lost.inc();
         tracing::error!("session {id} will not be paid: {why}");
@@ -310,8 +310,8 @@ impl Shared {
             () = self.after(quarter) => {}
         }
         tracing::warn!(
-            "a {what} is still not in a block after a quarter of its window; next: check the orderers \
-             (`ordain-agent doctor`)"
+            "a {what} is still not in a block although a quarter of its submission window has elapsed; next: \
+             check the orderers (`ordain-agent doctor`)"
         );
         Ok(sending.await?)
     }

@@ -11,11 +11,13 @@ use percent_encoding::percent_decode_str;
 pub enum UrlError {
     #[error("the URL is missing or does not begin with http:// or https://")]
     NotHttp,
-    #[error("the URL has a query, which cannot be combined with those of requests")]
+    #[error("the URL must not contain a query string")]
     Query,
     #[error("the URL has a fragment (#), which is never sent to a server")]
     Fragment,
-    #[error("the URL contains credentials, which every member could read and which gateways do not send")]
+    #[error(
+        "the URL must not contain credentials: they would be visible to every member, and gateways do not send them"
+    )]
     Login,
 }
 

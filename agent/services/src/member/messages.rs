@@ -30,7 +30,9 @@ const KEYS: &[u8] = b"application/";
 #[non_exhaustive]
 pub enum MessageError {
     /// A raw message to a built-in module would act for the organisation while bypassing the agent's checks and limits.
-    #[error("`{0}` is a built-in module and does not accept raw messages; use the agent's calls for it")]
+    #[error(
+        "`{0}` is a built-in module and does not accept raw messages; use the agent's dedicated API for this module"
+    )]
     BuiltIn(String),
     #[error("the channel's setup has no module `{0}`; `ordain-agent setup show` lists its modules")]
     NotInSetup(String),
@@ -39,7 +41,7 @@ pub enum MessageError {
          binary that includes that version"
     )]
     NotInProgram(String),
-    #[error("the message has {bytes} bytes, but this channel allows at most {max}")]
+    #[error("message size of {bytes} bytes exceeds the channel's limit of {max} bytes")]
     TooLarge { bytes: usize, max: usize },
     #[error(
         "{OPEN_MAX} application messages are already pending; wait for their results, then send the message again"
@@ -48,7 +50,7 @@ pub enum MessageError {
     #[error("no orderer accepted the message, so the agent cancelled it; try again later")]
     TakenBack,
     #[error(
-        "the message is not in a block yet, and the agent keeps sending it; send the same message again to \
+        "the message is not in a block yet, and the agent is still retrying; send the same message again to \
          wait for its result"
     )]
     Open,

@@ -126,11 +126,12 @@ pub enum MemberError {
     Open(String),
     /// An earlier order has been pending for a long time.
     #[error(
-        "nothing was sent, because an earlier order of this account is still pending: {0}; `statement` lists it"
+        "nothing was sent, because an earlier order of this account is still pending: {0}; run `statement` \
+         to see pending orders"
     )]
     Behind(String),
     /// The listener for other members failed to start.
-    #[error("cannot listen on {address} for other members: {reason}")]
+    #[error("cannot listen on {address} for connections from other members: {reason}")]
     Listen { address: SocketAddr, reason: String },
 }
 

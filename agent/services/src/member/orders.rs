@@ -51,10 +51,10 @@ impl OpenOrder {
             return None;
         }
         let waits_for = match (&open.refusal, trouble) {
-            (Some(refusal), _) => format!("the orderers reject it: {refusal}"),
+            (Some(refusal), _) => format!("the orderers rejected the order: {refusal}"),
             (None, Some(trouble)) => format!("the agent cannot follow the channel: {trouble}"),
-            (None, None) if open.may_be_ordered => "it was sent, but is not in a block yet".to_owned(),
-            (None, None) => "no orderer has accepted it yet".to_owned(),
+            (None, None) if open.may_be_ordered => "the order was sent, but is not in a block yet".to_owned(),
+            (None, None) => "no orderer has accepted the order yet".to_owned(),
         };
         let other = Self {
             id: id.to_owned(),
@@ -153,7 +153,7 @@ impl Member {
     /// Serializes orders, because each needs the next sequence number.
     pub(super) async fn turn(&self) -> Result<MutexGuard<'_, ()>, MemberError> {
         let turn = timeout(RESULT_TIMEOUT, self.0.orders.lock()).await;
-        turn.map_err(|_| MemberError::Behind("other orders are waiting as well".to_owned()))
+        turn.map_err(|_| MemberError::Behind("other orders are already queued".to_owned()))
     }
 
     /// Waits, with a timeout, until no order whose key starts with `begin` is pending.

@@ -188,6 +188,7 @@ impl Member {
 /// The error for a rejection that is not final.
 pub(super) fn replayable(code: Code) -> MemberError {
     MemberError::Open(format!(
-        "one copy was rejected with {code}, but under the channel's rules any member can submit it again, or has done so"
+        "one submission was rejected with {code}, but under the channel's rules any member can replay the \
+         order and may already have done so"
     ))
 }

@@ -38,7 +38,7 @@ pub struct SumTree {
 
 /// The weights of a tree add up to more than 2^64 - 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the weights of this tree would add up to more than 2^64 - 1")]
+#[error("the total weight of the tree would exceed 2^64 - 1")]
 pub struct Overflow;
 
 impl Leaf {

@@ -92,7 +92,7 @@ impl State {
         if self.fault == Some(Trouble::FailsAtSync) {
             self.changes.clear();
             self.content.clone_from(&self.synced);
-            return Err(io::Error::other("a sync has failed").into());
+            return Err(io::Error::other("simulated sync failure").into());
         }
         self.step()?;
         for change in std::mem::take(&mut self.changes) {

@@ -130,7 +130,7 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
         let sent = ordered(&orderer);
         assert!(
             sent.iter().all(|sent| left.contains(sent)),
-            "sent before it was on disk"
+            "a message was sent before it was persisted"
         );
     }
     let (orderer, address) = orderer.start_beside(Faults::default()).await;
@@ -141,7 +141,11 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
         left.iter().all(|left| sent.contains(left)),
         "a pending message is not in any block"
     );
-    assert_eq!(kept(&own), Vec::<Bytes>::new(), "no message is still pending");
+    assert_eq!(
+        kept(&own),
+        Vec::<Bytes>::new(),
+        "no message should still be pending"
+    );
     agent.task_group.end().await;
     steps
 }
@@ -150,7 +154,7 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
 async fn a_message_is_on_disk_before_it_is_sent_and_comes_into_a_block_after_any_cut() {
     for sees_blocks in [false, true] {
         let play_in_time = |cut| timeout(TIMEOUT, play(sees_blocks, cut));
-        let steps = play_in_time(None).await.expect("the scenario completes");
+        let steps = play_in_time(None).await.expect("the scenario should complete");
         for cut in cuts(steps, CUTS_MAX) {
             let played = play_in_time(Some(cut)).await;
             assert!(played.is_ok(), "cut {cut}: the scenario timed out");
@@ -175,7 +179,7 @@ async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
     let (_orderer, address) = orderer.start_beside(Faults::default()).await;
     let agent = Agent::start_as(client_of("bank", &[address]), &own);
     let done = timeout(TIMEOUT, agent.wait_until_all_are_in_a_block()).await;
-    done.expect("the messages complete");
+    done.expect("all messages should be included in a block");
     agent.task_group.end().await;
 }
 
@@ -191,7 +195,7 @@ async fn a_message_that_was_signed_for_older_rules_is_signed_anew() {
     let submitted = agent.submitter.submit(b"wake", clock::NAME, &message);
     let code = timeout(TIMEOUT, submitted)
         .await
-        .expect("the message is included in a block");
+        .expect("the message should be included in a block");
     assert_eq!(code.unwrap(), Code::Ok);
     agent.task_group.end().await;
 }

@@ -31,5 +31,5 @@ pub fn cuts(steps: u64, most: u64) -> impl Iterator<Item = u64> {
 /// Opens the store on a disk.
 pub fn open(disk: &Disk) -> Store {
     let store = Store::on(disk.clone(), Path::new("disk"));
-    store.expect("the store opens after a power cut")
+    store.expect("the store should open after a power failure")
 }

@@ -126,7 +126,7 @@ async fn what_a_failing_disk_did_not_take_is_written_when_it_is_mended() {
         let both = async { tokio::join!(store.write(batch(0, 2)), mending) };
         let (written, ()) = timeout(TIMEOUT, both)
             .await
-            .expect("the store recovers automatically");
+            .expect("the store should recover automatically");
         written.unwrap();
         assert_eq!(store.trouble(), None, "{trouble:?}");
         for store in [&store, &open(&disk.survivor(0))] {

@@ -79,8 +79,8 @@ pub enum FoldError {
     Source(#[from] SourceError),
     /// The channel has switched to rules that this program does not support.
     #[error(
-        "from block {block} on, the channel uses version {version} of the rules for `{module}`, which this \
-         agent does not support; install a newer version, which resumes where this one stopped"
+        "from block {block} onwards, the channel uses version {version} of the rules for `{module}`, which \
+         this agent does not support; install a newer version to resume from this block"
     )]
     NoRules {
         module: String,

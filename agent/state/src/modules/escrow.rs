@@ -36,20 +36,20 @@ impl fmt::Display for EscrowError {
         match self {
             Self::SharedContract([one, other]) => write!(
                 f,
-                "the assets {one} and {other} have the same contract, which would pay only one of them; next: deploy a contract for \
-                 each"
+                "the assets {one} and {other} have the same contract, which can pay out only one asset; \
+                 next: deploy a separate contract for each asset"
             ),
             Self::UnknownAsset(name) => {
                 write!(
                     f,
-                    "the setup sets the smallest redemption of the unknown asset {name}"
+                    "the setup specifies a minimum redemption for unknown asset {name}"
                 )
             }
             Self::TooManyKeys(count) => write!(
                 f,
-                "{count} voters have a release key, but an Ethereum contract can be updated with at most \
-                 {RELEASE_KEYS_MAX} at a time; next: omit release_key for voters that are not needed to \
-                 release funds"
+                "{count} voters have a release key, but an Ethereum contract update supports at most \
+                 {RELEASE_KEYS_MAX} keys; next: omit release_key for voters that are not needed to release \
+                 funds"
             ),
         }
     }

@@ -44,16 +44,17 @@ const CLOSED: [(RulesVersion, &str); 12] = [
     ),
     (
         RulesVersion::V2,
-        "any certificate of an organisation can issue its assets, tick, and permanently block its votes",
+        "any certificate of an organisation can be used to issue its assets, send ticks, and permanently \
+         block its votes",
     ),
     (
         RulesVersion::V2,
-        "voters that have left the channel cannot hand over its Ethereum contract, and redemptions can be \
-         too small to be worth their gas",
+        "voters that have left the channel cannot hand over control of its Ethereum contract, and \
+         redemptions can be too small to cover their gas cost",
     ),
     (
         RulesVersion::V2,
-        "once all tickers of the setup have left, the channel's clock stops permanently and no payment \
+        "if all tickers listed in the setup leave, the channel's clock stops permanently and no payment \
          channel can be closed",
     ),
     (
@@ -62,13 +63,13 @@ const CLOSED: [(RulesVersion, &str); 12] = [
     ),
     (
         RulesVersion::V2,
-        "a single message from a member keeps all tickers sending for a month",
+        "a single message from a member can force all tickers to send ticks for a month",
     ),
     (
         RulesVersion::V3,
-        "any member can replay a rejected transfer, issue or redemption until its number is used up; this agent checks each one \
-         before it sends it and voids rejected orders, but cannot void an issue, an order of an account without money, or one \
-         that an older agent has sent",
+        "any member can replay a rejected transfer, issuance or redemption until its sequence number is \
+         consumed; this agent validates orders before sending them and voids rejected orders, but cannot \
+         void an issuance, an order from an account without funds, or an order sent by an older agent",
     ),
     (
         RulesVersion::V3,
@@ -76,7 +77,7 @@ const CLOSED: [(RulesVersion, &str); 12] = [
     ),
     (
         RulesVersion::V3,
-        "administrators can replace the voters of a contract on Ethereum before members can redeem",
+        "administrators can replace the voters of an Ethereum contract before members can redeem their funds",
     ),
     (
         RulesVersion::V3,

@@ -54,7 +54,7 @@ impl StateSum {
             return Ok(None);
         };
         if bytes.len() != 2 * LANES {
-            return Err(SourceError("the record of the state hash is corrupt".to_owned()));
+            return Err(SourceError("the stored state hash is corrupt".to_owned()));
         }
         let lane = |at: usize| u16::from_le_bytes([bytes[2 * at], bytes[2 * at + 1]]);
         Ok(Some(Self(Box::new(std::array::from_fn(lane)))))
@@ -140,7 +140,7 @@ impl StateSum {
 fn indexed_event(source: &dyn Source, index: &[u8]) -> Result<(Vec<u8>, Vec<u8>), SourceError> {
     let missing = || {
         SourceError(format!(
-            "the event of index entry {} is missing",
+            "the event for index entry {} is missing",
             index.escape_ascii()
         ))
     };

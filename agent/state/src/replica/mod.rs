@@ -65,7 +65,7 @@ pub enum ReplicaError {
     )]
     OtherChain { number: u64 },
     /// A block that the orderers signed cannot be decoded.
-    #[error("block {number} cannot be read: {reason}")]
+    #[error("cannot read block {number}: {reason}")]
     Unreadable { number: u64, reason: String },
 }
 
@@ -227,7 +227,7 @@ impl Replica {
         let records = self.store.scan(&event_key(first), &[EVENTS + 1], max)?;
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
             let number = key.get(1..).and_then(|number| number.try_into().ok());
-            let number = number.ok_or_else(|| self.store.unreadable(&key, &"its key is malformed"))?;
+            let number = number.ok_or_else(|| self.store.unreadable(&key, &"malformed key"))?;
             Ok((u64::from_be_bytes(number), self.store.decode(&key, &value)?))
         };
         records.into_iter().map(read).collect()

@@ -22,8 +22,8 @@ pub(super) fn check(store: &Store) -> Result<(), StoreError> {
     let format = of(store)?;
     if format > NEWEST {
         return Err(store.error(format!(
-            "it has format {format}, but this version supports formats up to {NEWEST}; the file was not \
-             modified; run the version of the program that wrote it, or a newer one"
+            "the file has format {format}, but this version supports formats up to {NEWEST}; the file was \
+             not modified; run the version that wrote it, or a newer one"
         )));
     }
     Ok(())
@@ -79,9 +79,12 @@ mod tests {
         let store = store();
         set(&store, NEWEST + 1).await.unwrap();
         let error_text = check(&store).unwrap_err().to_string();
-        assert!(error_text.contains("own.redb: it has format 4"), "{error_text}");
         assert!(
-            error_text.contains("run the version of the program that wrote it"),
+            error_text.contains("own.redb: the file has format 4"),
+            "{error_text}"
+        );
+        assert!(
+            error_text.contains("run the version that wrote it"),
             "{error_text}"
         );
     }

@@ -35,7 +35,7 @@ use crate::fold::{Source, SourceError, Writes};
 use writer::{Job, Writer};
 
 const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
-const IN_USE: &str = "is in use; another agent is running in this directory, stop it first";
+const IN_USE: &str = "is in use by another agent running in this directory; stop that agent first";
 const REPAIR: &str = "run `ordain-agent state rebuild` to recreate state.redb; for own.redb, move its directory away and run \
      `ordain-agent restore` with a backup";
 /// Capacity of the write queue. Further callers wait for a free slot.
@@ -220,8 +220,8 @@ impl Store {
 
     pub fn unreadable(&self, key: &[u8], reason: &dyn std::fmt::Display) -> StoreError {
         self.error(format!(
-            "the record {} cannot be read ({reason}); run the version of the program that wrote it. If this \
-             version wrote it, the file is corrupt: {REPAIR}",
+            "the record {} cannot be read ({reason}); run the version that wrote it. If this version wrote \
+             it, the file is corrupt: {REPAIR}",
             key.escape_ascii()
         ))
     }

@@ -25,27 +25,27 @@ use parts::Parts;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
     /// There is no PEM block.
-    #[error("no PEM block")]
+    #[error("no PEM block found")]
     NotPem,
     /// The certificate is in DER instead of PEM.
-    #[error("in DER form, not PEM; convert it: openssl x509 -inform DER -in OLD -out NEW")]
+    #[error("expected PEM, found DER; convert the file with: openssl x509 -inform DER -in OLD -out NEW")]
     Der,
     /// Not a certificate in strict DER, or bytes follow it.
-    #[error("not an X.509 certificate in DER")]
+    #[error("not a valid DER-encoded X.509 certificate")]
     Malformed,
     /// The two signature algorithm fields differ.
-    #[error("inner and outer signature algorithm differ")]
+    #[error("inner and outer signature algorithms do not match")]
     AlgorithmMismatch,
     /// A name holds a string of an unknown type or with illegal characters.
     #[error("the certificate contains a malformed name")]
     Name,
-    #[error("extension {oid} occurs twice")]
+    #[error("duplicate extension {oid}")]
     DuplicateExtension { oid: String },
     /// A recognized extension is malformed.
     #[error("extension {oid} is malformed")]
     MalformedExtension { oid: String },
     /// The public key is invalid or of an unknown type.
-    #[error("public key is unknown or invalid")]
+    #[error("unsupported or invalid public key")]
     PublicKey,
 }
 

@@ -39,7 +39,9 @@ pub enum GoFault {
     #[error("its extension {0} is marked critical, which is not allowed")]
     Critical(&'static str),
     /// An extension supported since Go 1.24. Earlier versions cannot use a certificate that marks it critical.
-    #[error("its extension {0} is critical, which programs built with Go before 1.24 do not support")]
+    #[error(
+        "its extension {0} is marked critical, which is not supported by programs built with Go versions before 1.24"
+    )]
     CriticalAndNew(&'static str),
     /// A field is malformed.
     #[error("its {0} is malformed")]

@@ -4,11 +4,11 @@
     dead_code,
     clippy::unnecessary_wraps,
     clippy::unused_self,
-    reason = "has the signatures of the crate that it replaces"
+    reason = "mirrors the function signatures of the crate that it replaces"
 )]
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this program was built without the Cargo feature `idemix`")]
+#[error("this binary was built without the Cargo feature `idemix`")]
 pub struct Error;
 
 pub(crate) struct Credential<'a> {

@@ -50,9 +50,9 @@ pub enum IdemixError {
     Pseudonym(#[source] scheme::Error),
     #[error("invalid Idemix credential proof: {0}")]
     Proof(#[source] scheme::Error),
-    #[error("the Idemix credential proof belongs to another pseudonym")]
+    #[error("the Idemix credential proof belongs to a different pseudonym")]
     PseudonymMismatch,
-    #[error("the MSP is an Idemix MSP, and this operation requires an X.509 identity")]
+    #[error("this operation requires an X.509 identity, but the MSP is an Idemix MSP")]
     NotX509,
 }
 

@@ -18,7 +18,7 @@ use crate::identity::pem;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// There is no PEM block.
-    #[error("private key is not PEM")]
+    #[error("private key is not PEM-encoded")]
     NotPem,
     /// The key is protected by a passphrase.
     #[error(
@@ -188,7 +188,7 @@ fn sign_ecdsa(curve: Curve, key: &EcdsaKeyPair, message: &[u8]) -> Vec<u8> {
     low_s(
         curve,
         signed
-            .expect("randomness and memory for an ECDSA signature")
+            .expect("ECDSA signing should fail only if randomness or memory is unavailable")
             .as_ref(),
     )
 }
@@ -203,5 +203,6 @@ fn padded_to_sha384(message: &[u8]) -> digest::Digest {
 
 pub(super) fn low_s(curve: Curve, signature: &[u8]) -> Vec<u8> {
     let pair = Pair::read(signature).expect("a newly created signature is valid DER");
-    pair.to_low_s_der(curve).expect("s is below the order")
+    pair.to_low_s_der(curve)
+        .expect("s should be less than the curve order")
 }

@@ -9,7 +9,7 @@ use crate::identity::key::KeyAlgorithm;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MspError {
     /// An unknown type, or an Idemix definition that was given to [`Msp::new`](super::Msp::new).
-    #[error("msp type {found} is not supported here; the types are X.509 (0) and Idemix (1)")]
+    #[error("msp type {found} is not supported here; expected X.509 (0) or Idemix (1)")]
     Type { found: i32 },
     /// The definition of an Idemix MSP is invalid.
     #[error("msp {msp_id}: {source}")]
@@ -61,7 +61,7 @@ pub enum MspError {
     },
     /// An organizational unit names a certificate that is not a root or intermediate of the MSP.
     #[error(
-        "msp {msp_id}: organizational unit {unit:?} names a certifier that is not a root or intermediate CA"
+        "msp {msp_id}: organizational unit {unit:?} specifies a certifier that is not a root or intermediate CA"
     )]
     Certifier { msp_id: String, unit: String },
     /// Below level 1.4.3 node OUs need both a client and a peer unit.
@@ -131,10 +131,10 @@ pub enum IdentityError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokenRule {
     /// RSA, or Ed25519 below level 3.0.
-    #[error("identities may not have a {0:?} key on this channel")]
+    #[error("{0:?} keys are not allowed for identities on this channel")]
     KeyAlgorithm(KeyAlgorithm),
     /// The certificate is a CA certificate.
-    #[error("a CA certificate cannot be an identity")]
+    #[error("a CA certificate cannot be used as an identity")]
     Authority,
     /// The certificate is itself a root.
     #[error("a root certificate cannot be used as an identity")]
@@ -152,17 +152,18 @@ pub enum BrokenRule {
     #[error("a revocation list of the MSP has no authority key identifier")]
     UnnamedRevocationList,
     /// None of the MSP's organizational unit identifiers matches.
-    #[error("none of the OUs {units:?} matches an OU and certifier that the MSP requires")]
+    #[error("none of the OUs {units:?} matches an OU identifier (name and certifier) required by the MSP")]
     Unit {
         /// The certificate's organizational units.
         units: Vec<String>,
     },
     /// A node OU names a CA other than the issuer.
-    #[error("node OU {unit:?} belongs to another certifier")]
+    #[error("node OU {unit:?} requires a different issuing CA")]
     NodeOuCertifier { unit: String },
     /// The certificate does not have exactly one node OU.
     #[error(
-        "{found} of its OUs map to a role, expected exactly one (usually client, peer, admin or orderer, in lower case)"
+        "{found} of the certificate's OUs map to a role, expected exactly one (usually client, peer, admin \
+         or orderer, in lower case)"
     )]
     NodeOuCount { found: usize },
 }

@@ -114,7 +114,10 @@ fn other_ca_with_same_name_is_unknown() {
         error,
         TlsCertificateError::Chain(ChainError::UnknownAuthority { .. })
     ));
-    assert!(error.to_string().contains("did not issue it"), "{error}");
+    assert!(
+        error.to_string().contains("did not sign the certificate"),
+        "{error}"
+    );
     assert!(matches!(
         usual().authorities.check(b"no PEM", now()),
         Err(TlsCertificateError::Certificate(CertificateError::NotPem))

@@ -17,7 +17,7 @@ fn error_names_identity_and_required_roles() {
     for (policy, roles) in [("Writers", "Org.client"), ("Both", "Org.admin, Org.client")] {
         assert_eq!(
             error_text(&world, &root, policy, &[&peer]),
-            format!("policy /Channel/{policy} is not satisfied: Org (OU=peer) is none of {roles}")
+            format!("policy /Channel/{policy} is not satisfied: Org (OU=peer) matches none of {roles}")
         );
     }
 }
@@ -37,7 +37,10 @@ fn error_explains_rejected_identity_or_signature() {
     for (signed, reason) in [
         (&changed, "the signature does not verify"),
         (&unread, "creator is not a serialized identity"),
-        (&world.signed_by("CLIENT"), "0 of its OUs map to a role"),
+        (
+            &world.signed_by("CLIENT"),
+            "0 of the certificate's OUs map to a role",
+        ),
         (&World::new().signed_by("client"), "signed by unknown authority"),
     ] {
         let error_text = error_text(&world, &root, "Writers", &[signed]);
@@ -53,7 +56,7 @@ fn error_reports_too_few_signatures() {
     let admin = world.signed_by("admin");
     assert_eq!(
         error_text(&world, &root, "Two", &[&admin, &admin]),
-        "policy /Channel/Two is not satisfied: only 1 of 2 signatures were accepted, and more are required"
+        "policy /Channel/Two is not satisfied: not enough valid signatures: only 1 of 2 signatures were accepted"
     );
 }
 

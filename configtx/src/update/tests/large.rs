@@ -94,5 +94,5 @@ fn mistyped_map_entry_is_outlined_but_refused_at_intake() {
     let outline = outline::update(&encoded, &root(&current)).unwrap();
     assert_eq!(outline.message, ConfigUpdate::decode(encoded.clone()).unwrap());
     let error = limits::check_update(&encoded).unwrap_err();
-    assert_eq!(error.unit, "map entries with a wrong wire type");
+    assert_eq!(error.unit, "map entries with an invalid wire type");
 }

@@ -75,8 +75,8 @@ fn stale_update_error_reports_versions() {
         .version = 5;
     assert_eq!(
         refused(&current, &update),
-        "read set has group /Channel/Orderer at version 5, but the current config has it at version 0; compute the \
-         update from the newest config"
+        "read set has group /Channel/Orderer at version 5, but the current version is 0; recompute the update from \
+         the latest config"
     );
     let mut update = with_value(&current, "BatchSize", &batch_size());
     written_orderer(&mut update)
@@ -86,14 +86,16 @@ fn stale_update_error_reports_versions() {
         .version = 2;
     assert_eq!(
         refused(&current, &update),
-        "value /Channel/Orderer/BatchSize is written at version 2, expected 1: the current config has it at version \
-         0"
+        "value /Channel/Orderer/BatchSize is written at version 2, expected 1 (current version is \
+         0)"
     );
     let mut update = untouched(&current);
     let gone = ConfigValue::default();
     let read = update.read_set.as_mut().unwrap();
     read.values.insert("Gone".to_owned(), gone);
-    assert!(refused(&current, &update).starts_with("read set has value /Channel/Gone, which the config"));
+    assert!(
+        refused(&current, &update).starts_with("read set contains value /Channel/Gone, which does not exist")
+    );
 }
 
 #[test]

@@ -34,12 +34,12 @@ pub struct Fault {
 /// Why a consenter entry is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    #[error("its MSP id {msp_id:?} does not name an orderer organisation (the channel has {})", known.join(", "))]
+    #[error("its MSP ID {msp_id:?} does not match any orderer organisation (the channel has {})", known.join(", "))]
     UnknownMsp { msp_id: String, known: Vec<String> },
     #[error("its enrolment certificate is not valid: {0}")]
     Identity(IdentityError),
     /// Other members would reject its signatures.
-    #[error("its enrolment certificate may not sign blocks: {0}")]
+    #[error("its enrolment certificate is not authorised to sign blocks: {0}")]
     NotWriter(PolicyError),
     /// One key would have two votes, but count once in a block's signatures.
     #[error("it has the same enrolment key as consenter {other}")]
@@ -57,7 +57,7 @@ pub enum ConsenterError {
     #[error(transparent)]
     Invalid(Box<Fault>),
     /// Too few entries would remain valid.
-    #[error("only {valid} consenters would be valid, and a quorum is {quorum}; {first}")]
+    #[error("only {valid} consenters would be valid, but a quorum requires {quorum}; {first}")]
     NoQuorum {
         valid: usize,
         quorum: usize,

@@ -79,7 +79,7 @@ fn changed_entry_with_invalid_identity_is_rejected() {
             |all| all[1].msp_id = "OrdererOrg".into(),
             "the channel has OrdererMSP",
         ),
-        (|all| all[1].msp_id = "Org1MSP".into(), "not name an orderer"),
+        (|all| all[1].msp_id = "Org1MSP".into(), "not match any orderer"),
         (
             |all| all[1].identity = Bytes::new(),
             "enrolment certificate is not valid",
@@ -134,7 +134,7 @@ fn unchanged_entry_may_become_invalid_while_quorum_remains() {
     let caused = check_update(&old, &with_writers(&old, 3), now()).unwrap();
     assert_eq!(caused.iter().map(|fault| fault.entry.id).collect::<Vec<_>>(), [4]);
     let refused = refusal(&old, &with_writers(&old, 2));
-    assert!(refused.starts_with("only 2 consenters would be valid, and a quorum is 3"));
+    assert!(refused.starts_with("only 2 consenters would be valid, but a quorum requires 3"));
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn writers_policy_that_excludes_all_consenters_is_rejected() {
         let admins = parse_policy("Signature", "OR('OrdererMSP.admin')").unwrap();
         orderer.policies.get_mut("Writers").unwrap().policy = Some(admins);
     });
-    assert!(refusal(&old, &new).contains("may not sign blocks"));
+    assert!(refusal(&old, &new).contains("is not authorised to sign blocks"));
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn removed_tls_ca_is_reported_for_unchanged_entries() {
 fn removing_the_organisation_of_the_consenters_is_rejected() {
     let old = channel("bft-four");
     let new = with_orderer(&old, |orderer| orderer.groups.clear());
-    assert!(refusal(&old, &new).contains("not name an orderer organisation"));
+    assert!(refusal(&old, &new).contains("not match any orderer organisation"));
 }
 
 #[test]

@@ -38,7 +38,7 @@ pub enum EvidenceError {
     DecisionMismatch(u64),
     #[error("last decision of consenter {0} is not the parent of the last block")]
     NotParent(u64),
-    #[error("last decision in view data is not signed by {0} members")]
+    #[error("last decision in view data lacks the required {0} member signatures")]
     Unproved(usize),
     #[error("cannot decode the header of the local last decision")]
     OwnHeader,
@@ -48,7 +48,7 @@ pub enum EvidenceError {
     InFlightView { view: u64, expected: Range<u64> },
     #[error("in-flight proposal does not match the local last decision")]
     InFlightMismatch,
-    #[error("NewView reports several prepared proposals")]
+    #[error("NewView message reports multiple prepared proposals")]
     SeveralPrepared,
     #[error("NewView message contains no view data")]
     Empty,

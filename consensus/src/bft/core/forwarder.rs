@@ -91,7 +91,7 @@ impl Forwarder {
         }
         ctx.counts.overdue += overdue.len() as u64;
         ctx.counts.expired += expired.len() as u64;
-        pool.give_up(&expired, "the channel did not order them in time", ctx);
+        pool.give_up(&expired, "timed out waiting for the envelopes to be ordered", ctx);
         if !state.is_leader() {
             share_overdue(state.leader, &overdue, pool, members, ctx);
             if let Some(first) = late.first().and_then(|id| pool.queue().get(id)) {

@@ -34,7 +34,7 @@ const NEW_VIEW: u32 = 6;
 pub(super) enum MessageError {
     #[error(transparent)]
     Decode(#[from] prost::DecodeError),
-    #[error("message has {bytes} bytes, at most {max} are allowed")]
+    #[error("message size of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLarge { bytes: usize, max: usize },
     #[error("message has too many fields")]
     TooManyFields,

@@ -31,7 +31,7 @@ pub(super) struct Pool {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequestError {
-    #[error("the envelope has {bytes} bytes, but the channel accepts at most {max}")]
+    #[error("envelope size of {bytes} bytes exceeds the channel's limit of {max} bytes")]
     TooLarge { bytes: usize, max: usize },
     #[error(transparent)]
     Invalid(#[from] RevalidateError),

@@ -185,17 +185,18 @@ impl BftCore {
 }
 
 fn silence_advice(members: usize, quorum: usize) -> String {
-    const CAUSE: &str = "this member's vote log is incomplete, so it may have forgotten votes";
+    const CAUSE: &str = "this member's vote log is incomplete, so earlier votes may have been lost";
     const VOUCH: &str = "stop this node, run `orderer ledger accept-copy`, and start it again";
     if members == quorum {
         return format!(
-            "{CAUSE}, and the channel has no quorum without it; next: if no member has or had more blocks, {VOUCH}"
+            "{CAUSE}, and the channel has no quorum without this member; next: if no other member has ever \
+             had more blocks, {VOUCH}"
         );
     }
     format!(
-        "{CAUSE}: it resumes voting once the other members have ordered more blocks, usually one or two; \
-         next: start members that are down, and on an idle channel send envelopes (ordain broadcast) until \
-         this message clears. Do not stop or move another member until then. If fewer than {quorum} members \
-         can vote, wait until all have the same height, then {VOUCH}"
+        "{CAUSE}: the member resumes voting once the other members have ordered more blocks, usually one or \
+         two; next: start any members that are down and, if the channel is idle, send envelopes (ordain \
+         broadcast) until this message clears. Do not stop or move another member until then. If fewer than \
+         {quorum} members can vote, wait until all members have the same height, then {VOUCH}"
     )
 }

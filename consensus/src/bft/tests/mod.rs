@@ -168,7 +168,7 @@ async fn member_with_truncated_log_is_silent_until_later_decisions() {
     world.start(4);
     let trouble = || world.chain(4).status().cluster?.trouble;
     let advice = until("the reason of its silence", trouble).await;
-    assert!(advice.contains("may have forgotten votes"), "{advice}");
+    assert!(advice.contains("earlier votes may have been lost"), "{advice}");
     for round in 0..500 {
         if trouble().is_none() {
             return;

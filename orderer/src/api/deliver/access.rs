@@ -103,6 +103,6 @@ mod tests {
         };
         check("seek-member.pb").unwrap();
         let error = check("seek-mismatch.pb").unwrap_err();
-        assert!(error.to_string().contains("another pseudonym"), "{error}");
+        assert!(error.to_string().contains("a different pseudonym"), "{error}");
     }
 }

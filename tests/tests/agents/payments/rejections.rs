@@ -105,7 +105,7 @@ async fn rejected_order_of_an_empty_account_is_voided_later() {
     let (_members, bank) = channel_with(RulesVersion::V2, 0).await;
     let result = in_time(bank.order(ORDER, |number| number, |order| order)).await;
     let error = result.expect_err("the rejection is not final").to_string();
-    assert!(error.contains("any member can submit it again"), "{error}");
+    assert!(error.contains("any member can replay the order"), "{error}");
     assert_eq!(bank.replayable_order().expect("records"), Some(0));
     in_time(bank.issue(EURO, bank.account(), 1))
         .await

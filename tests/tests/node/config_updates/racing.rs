@@ -30,8 +30,8 @@ async fn stale_update_is_rejected_with_reason() {
     let (status, info) = refusal(send().await);
     assert_eq!(status, Status::BadRequest as i32);
     let expected = "error applying config update to existing channel 'changing': value \
-                    /Channel/Orderer/BatchSize is written at version 1, expected 2: the current config has it at \
-                    version 1";
+                    /Channel/Orderer/BatchSize is written at version 1, expected 2 (current version is \
+                    1)";
     assert_eq!(info, expected);
 }
 

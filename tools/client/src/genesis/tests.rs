@@ -169,7 +169,7 @@ fn all_generated_nodes_can_be_bft_consenters() {
 fn bft_mapping_that_cannot_order_gets_a_warning() {
     type Change = fn(&mut [protos::wire::common::Consenter]);
     let cases: [(Change, &str); 5] = [
-        (|all| all[0].msp_id = "OrdererOrg".into(), "not name an orderer"),
+        (|all| all[0].msp_id = "OrdererOrg".into(), "not match any orderer"),
         (
             |all| all[0].identity = all[0].server_tls_cert.clone(),
             "enrolment certificate is not valid",

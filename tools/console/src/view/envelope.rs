@@ -215,7 +215,7 @@ mod tests {
         assert!(member.ok && member.text.contains("IdemixMSP"), "{member:?}");
         let mismatch = check("message-mismatch.pb");
         assert!(
-            !mismatch.ok && mismatch.text.contains("another pseudonym"),
+            !mismatch.ok && mismatch.text.contains("a different pseudonym"),
             "{mismatch:?}"
         );
     }

@@ -361,7 +361,7 @@ mod tests {
         };
         let refused = super::gateway(&wrong).unwrap_err();
         assert!(
-            refused.message().contains("'shop': an account has 64"),
+            refused.message().contains("'shop': invalid account: expected 64"),
             "{refused}"
         );
     }

@@ -316,7 +316,7 @@ async fn failure_to_open_a_session_is_reported_to_the_client() {
     market.channel.refuse(None);
     let dear = market.relays(|settings| settings.price_max = Some(PRICE - 1));
     let refused = get(&dear, "/echo").await.unwrap_err().to_string();
-    assert!(refused.contains("highest price"), "{refused}");
+    assert!(refused.contains("maximum price"), "{refused}");
 }
 
 /// Retries must back off, because every order from a gateway stays in the channel's blocks permanently.

@@ -33,21 +33,21 @@ const LEAVES_TOGETHER: usize = 1 << 16;
 #[derive(Debug, thiserror::Error)]
 pub enum TreeError {
     /// The tree is flushed and accepts no more relays.
-    #[error("the tree of this session is closed")]
+    #[error("the session tree is closed")]
     Closed,
     /// `start_claiming` was called before.
-    #[error("the tree of this session is already being claimed")]
+    #[error("the session tree is already being claimed")]
     AlreadyClaiming,
     /// The channel would be unable to verify the tree's proofs.
-    #[error("the tree has {0:?}, but the channel verifies only {expected:?}", expected = Spec::SUM_TREE)]
+    #[error("unsupported tree spec {0:?}: the channel can only verify {expected:?}", expected = Spec::SUM_TREE)]
     UnsupportedSpec(Spec),
     /// An error from another implementation of [`SessionTrees`].
     #[error("cannot access the tree: {0}")]
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The tree is not flushed yet.
-    #[error("the tree of this session is not closed yet")]
+    #[error("the session tree is not closed yet")]
     NotClosed,
-    #[error("the tree has no leaf number {0}")]
+    #[error("leaf {0} does not exist in the tree")]
     NoLeaf(u64),
     /// The files do not match the claimed root.
     #[error("{}: cannot prove the claimed leaves because the file is corrupt; check the disk", .0.display())]

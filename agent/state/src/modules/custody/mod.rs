@@ -45,7 +45,8 @@ impl fmt::Display for LeftBehind {
                 "have the members finish their swap channels, or close them (ordain-agent swap finish, swap close)"
             }
             resolution::NAME => {
-                "have the members redeem it (ordain-agent asset redeem), and wait until the outside contract has paid"
+                "have the members redeem the funds (ordain-agent asset redeem), and wait until the external \
+                 contract has paid out"
             }
             _ => "have the module return the funds to the accounts",
         };

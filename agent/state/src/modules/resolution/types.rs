@@ -110,13 +110,16 @@ pub enum RegisterError {
         "invalid name `{0}`; use 1 to 64 letters, digits or other visible ASCII characters, without spaces"
     )]
     Name(String),
-    #[error("the name `{0}` is taken; choose another one")]
+    #[error("the name `{0}` is already registered; choose a different name")]
     Taken(String),
     /// The program has no such module.
-    #[error("there is no version {version} of a module `{module}`; add the module to the rules first")]
+    #[error("version {version} of module `{module}` does not exist; add the module to the rules first")]
     NoModule { module: String, version: u32 },
     /// The threshold or expiry is out of range.
-    #[error("`{0}` needs a threshold above 0 and up to 1, and an expiry above 0 and up to 366 days")]
+    #[error(
+        "invalid limits for `{0}`: the threshold must be greater than 0 and at most 1, and the expiry must be \
+         greater than 0 and at most 366 days"
+    )]
     Limits(String),
 }
 

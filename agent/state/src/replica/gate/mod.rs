@@ -76,7 +76,7 @@ pub enum Closed {
     /// The replica has the orderers' height, but the channel has no funds yet, so the agent sends no probe.
     #[error("the ordering channel has no setup")]
     NoSetup,
-    #[error("too much time has passed since enough orderers confirmed the agent's block height")]
+    #[error("the agent's block height has not been confirmed recently by enough orderers")]
     Outdated,
 }
 

@@ -124,10 +124,10 @@ impl Reader {
         reader.scope = match reader.read(2)?[..] {
             [FORMAT, 0] => Scope::State,
             [FORMAT, 1] => Scope::WithHistory,
-            _ => return Err(reader.invalid("its format is unknown to this version of the program")),
+            _ => return Err(reader.invalid("the snapshot format is not supported by this version")),
         };
         if reader.read(32)? != channel.0 {
-            return Err(reader.invalid("it belongs to a channel with another genesis block"));
+            return Err(reader.invalid("the snapshot belongs to a channel with a different genesis block"));
         }
         Ok(reader)
     }
@@ -152,7 +152,7 @@ impl Reader {
             Claim::new(EXPORT, &self.channel, *account, &hash, &signature).is_some_and(|claim| claim.verify())
         };
         let signer = Account::from_bytes(&account).ok().filter(is_signer);
-        signer.ok_or_else(|| self.invalid("its signature is invalid"))
+        signer.ok_or_else(|| self.invalid("the signature is invalid"))
     }
 
     fn length(&mut self) -> Result<u64, SnapshotError> {
@@ -167,7 +167,7 @@ impl Reader {
         let mut bytes = Vec::new();
         let read = self.file.by_ref().take(length).read_to_end(&mut bytes);
         if read.map_err(|error| SnapshotError::io(&self.path, error))? as u64 != length {
-            return Err(self.invalid("it is truncated"));
+            return Err(self.invalid("the file is truncated"));
         }
         self.hash.update(&bytes);
         Ok(bytes)

@@ -70,7 +70,7 @@ pub enum SnapshotError {
     Io { path: PathBuf, source: io::Error },
     #[error("{} is not a usable snapshot: {reason}; copy or export it again", path.display())]
     Invalid { path: PathBuf, reason: &'static str },
-    #[error("the agent has not read any block yet; start it first")]
+    #[error("the agent has not read any blocks yet; start it first")]
     NoState,
     #[error("{} is in use; stop the agent first", .0.display())]
     InUse(PathBuf),
@@ -81,7 +81,7 @@ pub enum SnapshotError {
     #[error(transparent)]
     Replica(#[from] ReplicaError),
     #[error(
-        "the blocks after the snapshot cannot be read; if the orderers have pruned them, ask for a newer snapshot: {0}"
+        "cannot read the blocks after the snapshot: {0}; if the orderers have pruned them, ask for a newer snapshot"
     )]
     Blocks(#[from] sdk::Error),
     /// The snapshot may be correct, but there is no evidence for it.
@@ -89,7 +89,8 @@ pub enum SnapshotError {
     Unverifiable(&'static str),
     /// There is evidence that the snapshot is wrong.
     #[error(
-        "the snapshot is not the state of this channel: {0}; do not use it, and ask another member for one"
+        "the snapshot does not match the state of this channel: {0}; discard it and request a snapshot from \
+         another member"
     )]
     Wrong(&'static str),
 }

@@ -214,7 +214,7 @@ async fn snapshot_that_names_its_own_tickers_is_unverifiable() {
     });
     let error = network.verify(&snapshot).await.unwrap_err().to_string();
     assert!(
-        error.contains("signatures of the channel's current administrators"),
+        error.contains("not signed by the channel's current administrators"),
         "{error}"
     );
 }

@@ -82,7 +82,7 @@ impl Import {
         let channel = ChannelTag(*genesis.hash());
         if StateSum::read(&self.store.view()?)?.is_none() {
             return Err(SnapshotError::Unverifiable(
-                "the channel's rules were older than version 3, so tickers publish no hash of the state",
+                "the channel's rules predate version 3, so tickers do not publish a state hash",
             ));
         }
         self.check_beat()?;
@@ -169,9 +169,9 @@ impl Import {
                 .is_some_and(|signed| is_body(&signed, &setup) && setup::is_allowed(&signed, channel, config))
             {
                 return Err(SnapshotError::Unverifiable(
-                    "the snapshot lacks the signatures of the channel's current administrators on the setup \
-                     that names the tickers; use another member's snapshot, or export a new snapshot after \
-                     the administrators have signed the next setup",
+                    "the setup that lists the tickers is not signed by the channel's current administrators; \
+                     use another member's snapshot, or export a new snapshot after the administrators have \
+                     signed the next setup",
                 ));
             }
         }

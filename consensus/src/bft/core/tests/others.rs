@@ -101,8 +101,7 @@ fn oversized_messages_are_rejected() {
         prev_commit_signatures: Vec::new(),
     };
     world.forge(1, 2, Content::PrePrepare(message));
-    let refused =
-        |notice: &Notice| matches!(notice, Notice::Refused { reason, .. } if reason.contains("at most"));
+    let refused = |notice: &Notice| matches!(notice, Notice::Refused { reason, .. } if reason.contains("exceeds the limit"));
     assert!(world.node(2).notices.iter().any(refused));
 }
 

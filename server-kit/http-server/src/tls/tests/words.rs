@@ -52,7 +52,7 @@ async fn invalid_server_certificate_is_explained_on_both_sides() {
         Authority::new("ours").pem(),
         Authority::with("ours", &rcgen::PKCS_ED25519).pem(),
     ];
-    let did_not_issue = "(a certificate of that name did not issue it)";
+    let did_not_issue = "(a candidate issuer with that name did not sign the certificate or is not a CA)";
     let bad = "remote error: tls: bad certificate";
     for (server, trusted, host, client_says, server_says) in [
         (
@@ -115,7 +115,7 @@ async fn invalid_client_certificate_is_explained_on_both_sides() {
             Some(Authority::new("ours").issue("stranger")),
             "remote error: tls: bad certificate",
             "the client's certificate cannot be verified: certificate CN=stranger is signed by unknown authority CN=ours (a \
-             certificate of that name did not issue it)",
+             candidate issuer with that name did not sign the certificate or is not a CA)",
         ),
         (
             Some(ours.issue_between("old", 2020, 2021)),
