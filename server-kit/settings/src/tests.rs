@@ -130,7 +130,10 @@ fn map_is_passed_through_without_printing_values() {
         ("Follow: {Habits: tea}", "expected a map of names to settings"),
         ("Follow: {Habits: [tea]}", "expected a map of names to settings"),
         ("Follow: {Habits: {Tea: 1, tea: 2}}", "tea is set twice"),
-        ("Follow: {Habits: {tea: {times: [{at: 4}]}}}", "tea.times: a list"),
+        (
+            "Follow: {Habits: {tea: {times: [{at: 4}]}}}",
+            "tea.times: expected all list elements",
+        ),
     ] {
         let error = habits(file, &[]).unwrap_err();
         assert!(error.contains(told), "{error}");

@@ -374,10 +374,7 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
         assert_has(&told, part);
     }
     prune(0, &["--older-than", "0s", "--dry-run", "--last-copy"]);
-    assert_has(
-        &prune(1, &["--older-than", "0s"]),
-        "no other orderer serves these blocks",
-    );
+    assert_has(&prune(1, &["--older-than", "0s"]), "no other orderer serves them");
     assert_has(
         &prune(2, &["--older-than", "6m", "--last-copy"]),
         "minutes or months",

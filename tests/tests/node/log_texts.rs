@@ -95,7 +95,7 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
         "`tls: bad certificate`",
         &[
             "tests/tests/node/log_texts.rs::client_rejecting_the_certificate_is_logged",
-            "orderer/tests/process.rs::a_client_that_refuses_an_expired_certificate_is_told_in_the_log",
+            "orderer/tests/process.rs::client_rejecting_an_expired_certificate_is_logged",
         ],
     ),
     (

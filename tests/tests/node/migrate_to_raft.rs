@@ -163,7 +163,7 @@ fn migration_to_another_consenter_is_rejected_harmlessly() {
         "ordain config migrate-to-raft --tls-cert orderer2/tls/server.crt {ADMIN} || echo refused"
     ));
     assert!(
-        told.contains("cannot order transactions on the channel") && told.ends_with("refused\n"),
+        told.contains("does not use the keys in its consenter entry") && told.ends_with("refused\n"),
         "{told}"
     );
     field.run(&format!("ordain config maintenance off {ADMIN}"));

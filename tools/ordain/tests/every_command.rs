@@ -388,7 +388,7 @@ fn unavailable_key_type_error_lists_available_types() {
     let output = ordain(folder.path(), &words("bench -c connection.json --key p256"));
     let errors = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{errors}");
-    for part in ["EcdsaP256", "only Ed25519 of A", "identities"] {
+    for part in ["EcdsaP256", "available: Ed25519 of A", "identities"] {
         assert!(errors.contains(part), "no {part:?} in {errors}");
     }
 }

@@ -198,7 +198,7 @@ fn out_of_range_timestamp_is_unexpected_content() {
     let bytes = header.encode_to_vec();
     let refused = decode("common.Header", &bytes, STRICT).unwrap_err().to_string();
     assert!(
-        refused.starts_with("/channel_header/timestamp: -62135596801 s"),
+        refused.starts_with("/channel_header/timestamp: timestamp of -62135596801 s"),
         "{refused}"
     );
     assert!(

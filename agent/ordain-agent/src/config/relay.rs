@@ -407,7 +407,7 @@ Relay:
         let report = problems("Relay: {Gateway: {HighestPrice: eur=5, Stake: gold=9, ChallengeAbove: 2.50}}");
         for part in [
             "specify both eur and gold",
-            "Relay.Gateway.ChallengeAbove is '2.50', but ASSET=AMOUNT",
+            "Relay.Gateway.ChallengeAbove is '2.50', but expected ASSET=AMOUNT",
         ] {
             assert!(report.contains(part), "no {part:?} in {report}");
         }

@@ -429,7 +429,7 @@ mod tests {
             ..good()
         };
         let old = Snapshot {
-            lacks: Some("from block 20 on: version 2 of `asset`".to_owned()),
+            lacks: Some("from block 20 onwards: version 2 of `asset`".to_owned()),
             ..good()
         };
         let still = Snapshot {

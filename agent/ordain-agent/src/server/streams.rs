@@ -286,7 +286,7 @@ mod tests {
         }
         let error = stream.next().await.unwrap().unwrap_err();
         assert_eq!(error.code(), tonic::Code::DataLoss);
-        assert!(error.message().starts_with("5 payments"), "{error}");
+        assert!(error.message().starts_with("skipped 5 payments"), "{error}");
     }
 
     #[tokio::test]

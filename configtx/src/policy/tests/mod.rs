@@ -323,7 +323,9 @@ fn policies_that_do_not_compile_are_named() {
         .tree(&group(&[("P", entry(0, vec![]))], vec![]))
         .unwrap_err();
     assert!(
-        error.to_string().starts_with("policy /Channel/P: has type 0"),
+        error
+            .to_string()
+            .starts_with("policy /Channel/P: has unsupported type 0"),
         "{error}"
     );
 }

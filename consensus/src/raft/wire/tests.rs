@@ -397,10 +397,16 @@ fn overwritten_entry_does_not_constrain_later_blocks() {
 fn non_block_entries_are_refused() {
     let mut rubbish = entry(7, 2, 4);
     rubbish.data = Some(Bytes::from_static(b"\x0a\xff"));
-    assert_eq!(refusal(&append(vec![rubbish])), "entry 7 is not a block");
+    assert_eq!(
+        refusal(&append(vec![rubbish])),
+        "entry 7 does not contain a block"
+    );
     let mut headless = entry(7, 2, 4);
     headless.data = Some(Bytes::from_static(b"\x12\x00"));
-    assert_eq!(refusal(&append(vec![headless])), "entry 7 is not a block");
+    assert_eq!(
+        refusal(&append(vec![headless])),
+        "entry 7 does not contain a block"
+    );
 }
 
 #[test]

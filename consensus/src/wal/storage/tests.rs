@@ -233,7 +233,9 @@ fn write_with_gap_is_rejected_without_side_effects() {
         let error = world.log().write(&all).unwrap_err();
         assert!(!error.is_disk_full());
         assert!(
-            error.to_string().contains("log of channel ch1: entries from"),
+            error
+                .to_string()
+                .contains("log of channel ch1: entries starting at"),
             "{error}"
         );
     }

@@ -83,7 +83,7 @@ fn unknown_consensus_keys_are_accepted_with_a_warning() {
         config
             .warnings
             .iter()
-            .any(|warning| warning.contains("unknown: Consensus.Whatever, Consensus.Deep"))
+            .any(|warning| warning.contains("unknown keys: Consensus.Whatever, Consensus.Deep"))
     );
 }
 

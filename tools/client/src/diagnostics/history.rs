@@ -74,6 +74,6 @@ mod tests {
                 .contains("are configured to prune")
         );
         let late = what(&[pruning(50, None), pruning(60, Some(20))]).unwrap();
-        assert!(late.contains("blocks before 20"), "{late}");
+        assert!(late.contains("blocks before block 20"), "{late}");
     }
 }

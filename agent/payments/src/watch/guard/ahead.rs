@@ -335,7 +335,7 @@ mod tests {
             Store::reopening(open, Path::new("store")).unwrap()
         });
         let agent = Agent::start(address, Rules::default(), stores, &pair).await;
-        until(|| agent.height() == chain.height).await;
+        until(|| agent.height() >= chain.height).await;
         for disk in &disks {
             disk.fail(Some(Trouble::Full));
         }

@@ -36,11 +36,16 @@ async fn supplier_without_signatures_is_retried_after_a_backoff() {
     let server = TestServer::start().await;
     market.channel.offer(Account([3; 32]), &server.url());
     let relays = market.relays(|settings| settings.opening_time = Duration::from_millis(300));
-    let is_asked_again = async || {
+    let count_requests = async || {
         get(&relays, "/echo").await.unwrap_err();
-        server.count() > 1
+        server.count()
     };
-    wait_until("it is asked again", is_asked_again).await;
+    wait_until("the first request", async || count_requests().await == 1).await;
+    assert_eq!(count_requests().await, 1);
+    tokio::time::pause();
+    tokio::time::advance(super::super::session::REFUSAL_BACKOFF).await;
+    tokio::time::resume();
+    wait_until("the retry", async || count_requests().await > 1).await;
     assert_eq!(market.channel.opened(), 1);
 }
 

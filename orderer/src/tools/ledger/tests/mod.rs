@@ -448,7 +448,7 @@ fn failed_import_leaves_nothing_behind() {
             "expected block 2, found",
         ),
         ("unsigned", copy(&unsigned), "block 3"),
-        ("slot 1 undecodable", copy(&undecodable), "metadata slot 1"),
+        ("slot 1 undecodable", copy(&undecodable), "metadata slots 0 and 1"),
         ("empty", Vec::new(), "no block"),
         ("no blocks", b"these are no blocks".to_vec(), ""),
     ] {

@@ -68,7 +68,7 @@ fn duplicate_consenter_address_or_certificate_is_rejected() {
     assert!(
         error
             .to_string()
-            .starts_with("/Channel/Orderer/ConsensusType: TLS certificate"),
+            .starts_with("/Channel/Orderer/ConsensusType: invalid TLS certificate"),
         "{error}"
     );
 }

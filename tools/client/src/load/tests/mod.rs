@@ -283,7 +283,7 @@ async fn unsolicited_responses_fail_the_run() {
     };
     let report = run_impatiently(faults).await;
     assert!(!report.ok);
-    assert!(report.failures[0].contains("for nothing"), "{report}");
+    assert!(report.failures[0].contains("an unexpected response"), "{report}");
 }
 
 #[tokio::test]
