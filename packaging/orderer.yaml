@@ -144,8 +144,9 @@ General:
     # Validates the certificates of other orderers as of this long ago.
     TLSHandshakeTimeShift: 0s
 
-  # Channels are joined through the admin listener, so only "none" is supported. The next three keys have no effect.
+  # Channels are joined through the admin listener, so only "none" is supported.
   BootstrapMethod: none
+  # The next three keys have no effect.
   BootstrapFile:
   GenesisMethod:
   GenesisFile:

@@ -113,8 +113,8 @@ const PROVEN_BY: &[(&str, &[&str])] = &[
     (
         "`Received signal: `",
         &[
-            "orderer/tests/process.rs::signals_are_answered_and_the_end_is_clean",
-            "orderer/tests/process.rs::the_report_names_threads_and_where_they_wait_listeners_and_tasks",
+            "orderer/tests/process.rs::signals_are_handled_and_shutdown_is_clean",
+            "orderer/tests/process.rs::report_lists_threads_listeners_and_tasks",
         ],
     ),
     (
