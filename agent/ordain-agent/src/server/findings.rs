@@ -405,61 +405,17 @@ mod tests {
         assert!(text.contains("the setup refers to ShpoMSP"), "{text}");
     }
 
+    fn assert_reported(snapshot: &Snapshot, severity: Severity, text: &str) {
+        let (found, what) = worst(snapshot);
+        assert_eq!(found, severity, "{what}");
+        assert!(what.contains(text), "{what}");
+        for finding in snapshot.findings("trade") {
+            assert!(finding.next.is_some() || finding.severity == Severity::Ok);
+        }
+    }
+
     #[test]
-    fn each_fault_is_reported_with_advice() {
-        let stopped = Snapshot {
-            orderer_height: 11,
-            trouble: Some("no rules for `votes`".to_owned()),
-            ..good()
-        };
-        let behind = Snapshot {
-            orderer_height: 500,
-            gate: Some(Closed::Behind { blocks: 490 }),
-            ..good()
-        };
-        let full = Snapshot {
-            disk: Some("no space left".to_owned()),
-            ..good()
-        };
-        let other = Snapshot {
-            difference: Some(Difference {
-                module: "asset".to_owned(),
-                blocks: (3, 7),
-            }),
-            ..good()
-        };
-        let old = Snapshot {
-            lacks: Some("from block 20 onwards: version 2 of `asset`".to_owned()),
-            ..good()
-        };
-        let still = Snapshot {
-            owed: Duration::from_mins(3),
-            ..good()
-        };
-        let bare = Snapshot {
-            has_setup: false,
-            ..good()
-        };
-        let first_rules = Snapshot {
-            rules: RulesVersion::V1,
-            ..good()
-        };
-        let alone = Snapshot {
-            no_orderer: Some("127.0.0.1:7050: connection refused".to_owned()),
-            ..good()
-        };
-        let refused = Snapshot {
-            refusals: vec!["FORBIDDEN".to_owned()],
-            ..good()
-        };
-        let restored = Snapshot {
-            restored: BTreeSet::from(["shop".to_owned()]),
-            ..good()
-        };
-        let fast = Snapshot {
-            gate: Some(Closed::FastClock),
-            ..good()
-        };
+    fn each_problem_is_reported_with_advice() {
         let made_up = Snapshot {
             wrong_sums: vec![WrongSum {
                 asset: "eur".to_owned(),
@@ -469,56 +425,105 @@ mod tests {
             }],
             ..good()
         };
+        assert_reported(&made_up, Severity::Problem, "stakes hold 7 eur, expected 5");
+        let fast = Snapshot {
+            gate: Some(Closed::FastClock),
+            ..good()
+        };
+        assert_reported(
+            &fast,
+            Severity::Problem,
+            "clock runs faster than its configured interval",
+        );
+        let stopped = Snapshot {
+            orderer_height: 11,
+            trouble: Some("no rules for `votes`".to_owned()),
+            ..good()
+        };
+        assert_reported(&stopped, Severity::Problem, "no rules for `votes`");
+        let alone = Snapshot {
+            no_orderer: Some("127.0.0.1:7050: connection refused".to_owned()),
+            ..good()
+        };
+        assert_reported(
+            &alone,
+            Severity::Problem,
+            "no orderer is responding: 127.0.0.1:7050",
+        );
+        let behind = Snapshot {
+            orderer_height: 500,
+            gate: Some(Closed::Behind { blocks: 490 }),
+            ..good()
+        };
+        assert_reported(&behind, Severity::Problem, "490 fewer than the orderers");
+        let full = Snapshot {
+            disk: Some("no space left".to_owned()),
+            ..good()
+        };
+        assert_reported(
+            &full,
+            Severity::Problem,
+            "its payments are blocked: no space left",
+        );
+        let other = Snapshot {
+            difference: Some(Difference {
+                module: "asset".to_owned(),
+                blocks: (3, 7),
+            }),
+            ..good()
+        };
+        assert_reported(
+            &other,
+            Severity::Problem,
+            "module asset differs from that of most other agents; it diverged between blocks 3 and 7",
+        );
+        let still = Snapshot {
+            owed: Duration::from_mins(3),
+            ..good()
+        };
+        assert_reported(&still, Severity::Problem, "been stalled for 180 s");
+    }
+
+    #[test]
+    fn each_warning_is_reported_with_advice() {
         let narrow = Snapshot {
             envelope_limit: checks::envelope_limit(64 << 10).err(),
             ..good()
         };
-        for (snapshot, severity, text) in [
-            (narrow, Severity::Warning, "would never be ordered"),
-            (made_up, Severity::Problem, "stakes hold 7 eur, expected 5"),
-            (
-                fast,
-                Severity::Problem,
-                "clock runs faster than its configured interval",
-            ),
-            (stopped, Severity::Problem, "no rules for `votes`"),
-            (
-                alone,
-                Severity::Problem,
-                "no orderer is responding: 127.0.0.1:7050",
-            ),
-            (behind, Severity::Problem, "490 fewer than the orderers"),
-            (full, Severity::Problem, "its payments are blocked: no space left"),
-            (
-                other,
-                Severity::Problem,
-                "module asset differs from that of most other agents; it diverged between blocks 3 and 7",
-            ),
-            (old, Severity::Warning, "from block 20 onwards"),
-            (still, Severity::Problem, "been stalled for 180 s"),
-            (bare, Severity::Warning, "there is no setup"),
-            (
-                first_rules,
-                Severity::Warning,
-                "payment channel apps compute different balances",
-            ),
-            (refused, Severity::Warning, "FORBIDDEN"),
-            (
-                restored,
-                Severity::Warning,
-                "with shop was restored from a backup",
-            ),
-        ] {
-            let (found, what) = worst(&snapshot);
-            assert_eq!(found, severity, "{what}");
-            assert!(what.contains(text), "{what}");
-            let findings = snapshot.findings("trade");
-            assert!(
-                findings
-                    .iter()
-                    .all(|finding| finding.next.is_some() || finding.severity == Severity::Ok)
-            );
-        }
+        assert_reported(&narrow, Severity::Warning, "would never be ordered");
+        let old = Snapshot {
+            lacks: Some("from block 20 onwards: version 2 of `asset`".to_owned()),
+            ..good()
+        };
+        assert_reported(&old, Severity::Warning, "from block 20 onwards");
+        let bare = Snapshot {
+            has_setup: false,
+            ..good()
+        };
+        assert_reported(&bare, Severity::Warning, "there is no setup");
+        let first_rules = Snapshot {
+            rules: RulesVersion::V1,
+            ..good()
+        };
+        assert_reported(
+            &first_rules,
+            Severity::Warning,
+            "payment channel apps compute different balances",
+        );
+        let refused = Snapshot {
+            refusals: vec!["FORBIDDEN".to_owned()],
+            ..good()
+        };
+        assert_reported(&refused, Severity::Warning, "FORBIDDEN");
+        let restored = Snapshot {
+            restored: BTreeSet::from(["shop".to_owned()]),
+            ..good()
+        };
+        assert_reported(
+            &restored,
+            Severity::Warning,
+            "with shop was restored from a backup",
+        );
     }
 
     #[test]

@@ -440,7 +440,7 @@ impl Shared {
         match self.over.run_until_cancelled(submitting).await {
             Some(Ok(Code::Ok | Code::Same)) | None => {}
             Some(Ok(code)) => {
-                tracing::error!("the challenge against supplier {supplier} was rejected: {code}")
+                tracing::error!("the challenge against supplier {supplier} was rejected: {code}");
             }
             Some(Err(error)) => tracing::error!("cannot challenge supplier {supplier}: {error}"),
         }
