@@ -51,7 +51,7 @@ impl Shared {
         let mut challenged = ChallengedClaims::new();
         loop {
             let now = self.channel.now();
-            if let Err(error) = self.refresh().and_then(|()| self.doubt(now, &mut challenged)) {
+            if let Err(error) = self.doubt(now, &mut challenged) {
                 let service = &self.settings.service;
                 tracing::warn!("cannot check the claims for {service}; retrying at the next block: {error}");
             }
@@ -89,13 +89,7 @@ impl Shared {
     /// Opens a session if one is needed, and returns whether it did. The error contains the reason for a failure.
     async fn open_if_needed(&self, may_open: bool) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
-        let had_asset = self.asset.chosen().is_some();
         self.asset.try_bind(&*self.channel).await.map_err(failed)?;
-        if !had_asset && self.asset.chosen().is_some() {
-            // Reload the sessions, because sessions loaded before the asset was bound were marked as using a different
-            // asset.
-            self.sessions.send_replace(Vec::new());
-        }
         self.refresh().map_err(failed)?;
         let now = self.channel.now();
         if !may_open || !self.needs_session(now) {
@@ -112,14 +106,28 @@ impl Shared {
         self.check_commitments()
     }
 
-    /// Updates the account's sessions for this service from the channel.
+    /// Returns the sessions whose claims must be checked. Until an asset is chosen, they are not stored, because they
+    /// would stay unusable for requests.
+    fn sessions_to_check(&self) -> Result<Vec<Arc<Session>>, ChannelError> {
+        if self.asset.chosen().is_none() {
+            let headers = self.session_headers()?.into_iter();
+            return headers.map(|header| self.session(header).map(Arc::new)).collect();
+        }
+        self.refresh()?;
+        Ok(self.sessions.borrow().clone())
+    }
+
+    /// Reads the account's sessions for this service from the channel.
+    fn session_headers(&self) -> Result<Vec<SessionHeader>, ChannelError> {
+        let mut headers = self.channel.sessions_of(self.account)?;
+        headers.retain(|header| {
+            header.application == self.account.0[..] && header.service == self.settings.service
+        });
+        Ok(headers)
+    }
+
     fn load_sessions(&self) -> Result<(), ChannelError> {
-        let all = self.channel.sessions_of(self.account)?.into_iter();
-        let own: Vec<SessionHeader> = all
-            .filter(|header| {
-                header.application == self.account.0[..] && header.service == self.settings.service
-            })
-            .collect();
+        let own = self.session_headers()?;
         let known = self.sessions.borrow().clone();
         let is_same = own.len() == known.len()
             && known
@@ -365,8 +373,8 @@ impl Shared {
         now: ChainPosition,
         challenged: &mut ChallengedClaims,
     ) -> Result<(), ChannelError> {
-        let sessions = self.sessions.borrow().clone();
-        for session in sessions {
+        let sessions = self.sessions_to_check()?;
+        for session in &sessions {
             let header = &session.header;
             if !(header.claim_end + 1..=header.challenge_end).contains(&now.beat) {
                 continue;
@@ -376,19 +384,14 @@ impl Shared {
                 if challenged.contains(&part) {
                     continue;
                 }
-                if let Some(count) = self.doubted(&session, lane)? {
+                if let Some(count) = self.doubted(session, lane)? {
                     challenged.insert(part.clone());
                     let path = random_path(&session.terms);
                     self.tasks.spawn(Arc::clone(self).challenge(part, count, path));
                 }
             }
         }
-        let is_known = |id: &Bytes| {
-            self.sessions
-                .borrow()
-                .iter()
-                .any(|session| session.header.id == *id)
-        };
+        let is_known = |id: &Bytes| sessions.iter().any(|session| session.header.id == *id);
         challenged.retain(|(id, _)| is_known(id));
         Ok(())
     }

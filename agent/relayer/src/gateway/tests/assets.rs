@@ -93,10 +93,10 @@ async fn claim_is_challenged_while_the_binding_waits_for_the_gate() {
 #[tokio::test]
 async fn session_loaded_before_the_binding_is_used_after_it() {
     let (market, relays, _) = unbound_with_session().await;
-    wait_until("the session is loaded", async || {
-        relays.sessions().unwrap().len() == 1
-    })
-    .await;
+    relays
+        .0
+        .doubt(market.channel.now(), &mut std::collections::BTreeSet::new())
+        .unwrap();
     market.channel.set_replaying(false);
     assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
     assert_eq!(market.channel.opened(), 1);

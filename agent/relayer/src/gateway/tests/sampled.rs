@@ -60,7 +60,7 @@ async fn supplier_that_never_commits_is_dropped_after_the_timeout() {
             .0
             .sessions
             .subscribe()
-            .wait_for(|all| !all.is_empty() && relays.asset().bound().is_some())
+            .wait_for(|all| !all.is_empty())
             .await
             .unwrap()[0],
     );
