@@ -370,8 +370,17 @@ fn stalled_and_dead_peers_show_in_egress_metrics() {
 
         let load = Load::start(&cluster, &[leader, well], &oracle, LARGE);
         load.goes_on(GOES_ON).await;
-        cluster.members[sick].node.pause();
-        assert_seen_waiting(seen, &towards[0]);
+        // TCP's user timeout equals the stall timeout. If a busy machine sends slowly, the kernel closes the connection
+        // before the stream stalls, and the pause must be repeated.
+        let is_stalled = (0..5).any(|_| {
+            cluster.members[sick].node.resume();
+            seen.wait_for("all streams are open", |scrape| {
+                scrape.value(STREAMS) >= before.value(STREAMS)
+            });
+            cluster.members[sick].node.pause();
+            stream_stalls(seen, &towards[0], &before)
+        });
+        assert!(is_stalled, "{:#?}", seen.scrape());
         load.goes_on(GOES_ON).await;
         cluster.members[sick].node.kill();
         let gone = seen_gone(seen, &towards[0], &before);
@@ -394,11 +403,15 @@ fn stalled_and_dead_peers_show_in_egress_metrics() {
     });
 }
 
-fn assert_seen_waiting(seen: &Scraper, towards: &Towards) {
+/// Waits until a stream to the paused peer is closed, and returns whether a stall was counted.
+fn stream_stalls(seen: &Scraper, towards: &Towards, before: &Scrape) -> bool {
     seen.wait_for("blocks wait for the stopped peer", |scrape| {
         scrape.value(&towards.length) > 0.0 && scrape.value(&towards.bytes) > 400_000.0
     });
-    seen.wait_for("its stream is given up", |scrape| scrape.value(STALLED) >= 1.0);
+    let closed = seen.wait_for("its stream is closed", |scrape| {
+        scrape.value(STALLED) >= 1.0 || scrape.value(STREAMS) < before.value(STREAMS)
+    });
+    closed.value(STALLED) >= 1.0
 }
 
 fn seen_gone(seen: &Scraper, towards: &Towards, before: &Scrape) -> Scrape {
