@@ -1,11 +1,11 @@
-//! Generates the API of `proto` with a compiler written in Rust: no `protoc` is needed to build.
+//! Generates the API from `proto` with a compiler written in Rust, so the build does not need `protoc`.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use protox::Compiler;
 
-/// Modules whose messages the API hands on. The crate `state` has generated them already.
+/// Modules whose messages the API reuses. The `state` crate already generates their code.
 const MODULES: [&str; 7] = [
     "asset",
     "clock",
@@ -15,7 +15,7 @@ const MODULES: [&str; 7] = [
     "setup",
     "swap_channel",
 ];
-/// The API. A folder keeps its names apart from those of the modules.
+/// The API files. The subdirectory keeps their names from colliding with those of the modules.
 const API: [&str; 9] = [
     "agent.proto",
     "agent/arbitrator.proto",
@@ -55,11 +55,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     add_default_methods(&out.join("ordain.agent.v1.rs"))
 }
 
-/// The generator's own default methods would remove the associated stream types of the released traits.
+/// Adds default methods for `ADDED_CALLS`. The generator's option for default methods is not used, because it would
+/// remove the associated stream types of the released traits.
 fn add_default_methods(file: &Path) -> Result<(), Box<dyn Error>> {
     let mut code = std::fs::read_to_string(file)?;
     for call in ADDED_CALLS {
-        // The client's method of the same name is `pub`.
+        // The leading spaces skip the client's method of the same name, which is declared `pub`.
         let start = code.find(&format!("  async fn {call}("));
         let end = start.and_then(|start| Some(start + code[start..].find(';')?));
         let end = end.ok_or_else(|| format!("no server trait has the method {call}"))?;

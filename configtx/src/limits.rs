@@ -7,17 +7,19 @@ use crate::outline::{
     has_mistyped_entry,
 };
 
-/// An organisation has about 120 elements if an update writes all of it, and 4 if the update only lists it.
+/// The maximum number of elements in an update. An organisation counts about 120 elements if the update writes the
+/// whole organisation, and 4 if the update only lists it.
 pub const UPDATE_ELEMENTS_MAX: usize = 100_000;
 /// Enough for one administrator of each of 1,000 organisations.
 pub const UPDATE_SIGNATURES_MAX: usize = 1000;
-/// Each signature covers its own header and then the whole update, so the update is hashed once for each. This takes seconds.
+/// Each signature covers its own header followed by the whole update, so the update is hashed once per signature. At
+/// this limit, hashing takes seconds.
 pub const UPDATE_SIGNED_BYTES_MAX: usize = 1 << 30;
 /// Valid configs have at most three levels of groups below the channel. Each element is stored with its whole path.
 pub const GROUP_LEVELS_MAX: usize = 6;
-/// A config may have this many groups, whatever its size.
+/// A config of any size may have this many groups.
 pub const GROUPS_FLOOR: usize = 50_000;
-/// More groups need this many bytes each. The certificate of an organisation alone is larger.
+/// Minimum config size per group above the floor. An organisation's certificate alone is larger.
 const GROUP_BYTES_MIN: usize = 256;
 
 /// Fields of a `common.ConfigUpdateEnvelope`.
@@ -38,10 +40,10 @@ pub fn check_update_envelope(envelope: &[u8]) -> Result<(), LimitError> {
     check_update(update)
 }
 
-/// The same for a serialized `common.ConfigUpdate`.
+/// Checks a serialized `common.ConfigUpdate` from a client.
 pub fn check_update(update: &[u8]) -> Result<(), LimitError> {
     let mistyped = usize::from(has_mistyped_entry(update));
-    LimitError::check(mistyped, 0, "map entries with a wrong wire type")?;
+    LimitError::check(mistyped, 0, "map entries with an invalid wire type")?;
     check_elements(update, usize::MAX, UPDATE_ELEMENTS_MAX)?;
     let sets = contents(update, READ_SET).chain(contents(update, WRITE_SET));
     check_trees(sets, update.len())
@@ -52,7 +54,7 @@ pub fn check_config(config: &[u8]) -> Result<(), LimitError> {
     check_trees(contents(config, CHANNEL_GROUP), config.len())
 }
 
-/// The same for the config in a serialized `common.ConfigEnvelope`.
+/// Checks the config in a serialized `common.ConfigEnvelope`.
 pub(crate) fn check_config_envelope(envelope: &[u8]) -> Result<(), LimitError> {
     let roots = contents(envelope, CONFIG).flat_map(|config| contents(config, CHANNEL_GROUP));
     check_trees(roots, envelope.len())
@@ -79,7 +81,7 @@ impl TreeSize {
                 continue;
             };
             self.groups += 1;
-            LimitError::check(level + 1, GROUP_LEVELS_MAX, "levels of groups")?;
+            LimitError::check(level + 1, GROUP_LEVELS_MAX, "levels of nested groups")?;
             contents(entry, ENTRY_VALUE).try_for_each(|below| self.add(below, level + 1))?;
         }
         Ok(())

@@ -59,7 +59,7 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 
     fn transfer_leadership(&self) {}
 
-    /// Called when the driver has ended, also after a panic.
+    /// Called after the driver has exited, including after a panic.
     fn close(&self) {}
 }
 
@@ -91,7 +91,7 @@ impl<P> SharedState<P> {
     }
 }
 
-/// The driver's ends of a chain.
+/// The driver's handles to a chain.
 pub(crate) struct DriverLink<P> {
     pub(crate) shared: Arc<SharedState<P>>,
     pub(crate) mailbox: MailboxReceiver,
@@ -248,7 +248,7 @@ impl<P: Protocol> Chain for ChainShell<P> {
     }
 }
 
-/// Waits for the driver, and publishes how it ended.
+/// Waits for the driver to exit, and publishes the result.
 async fn supervise<P: Protocol>(shared: Arc<SharedState<P>>, driver: JoinHandle<DriverExit>) {
     let phase = match driver.await {
         Ok(DriverExit::Ended(ended)) => {
@@ -265,11 +265,14 @@ async fn supervise<P: Protocol>(shared: Arc<SharedState<P>>, driver: JoinHandle<
 /// Opens a core. A panic fails only this chain, not the process.
 pub(crate) fn open_core<T>(protocol: &str, open: impl FnOnce() -> T) -> Result<T, HandleChainError> {
     catch_unwind(AssertUnwindSafe(open)).map_err(|panic| HandleChainError::Unusable {
-        reason: format!("cannot continue with the {protocol} log: {}", panic_text(&*panic)),
+        reason: format!(
+            "cannot restore state from the {protocol} log: {}",
+            panic_text(&*panic)
+        ),
     })
 }
 
-/// For values that a panic cannot leave inconsistent.
+/// Locks a mutex, ignoring poisoning. Only for values that a panic cannot leave inconsistent.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,35 +5,52 @@ use protos::{BlockNumber, ChannelId};
 
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
+use crate::wal::{Cause, EngineLog, LogError, StoppedWal};
 
-/// One consenter's log for all channels of a node. Reads and writes the disk on the calling thread.
+/// A consensus type's log for all channels of a node. Performs blocking I/O.
 pub trait StoppedLog {
-    /// Compares it with a channel's whole ledger.
+    /// Checks the log against a channel's complete ledger.
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck;
 
-    /// Begins it anew behind the end of the ledger, durably; answers the index that it begins with. Only where *all*
-    /// members of the channel are stopped, have the same blocks, and use none of their old logs again.
-    ///
-    /// # Errors
-    /// In words.
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, String>;
+    /// Durably starts a new log after the end of the ledger, and returns its first index. Safe only if *all* members of
+    /// the channel are stopped, have the same blocks, and never use their old logs again.
+    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError>;
 
-    /// Takes a copy for the original, durably, for all channels: the node votes again. Only where nothing has happened since
-    /// that the copy does not have. Answers the channels that had been found to be copied.
-    ///
-    /// # Errors
-    /// In words.
-    fn accept_copy(&self) -> Result<Vec<ChannelId>, String>;
+    /// Durably accepts a copied log as the original for all channels, so that the node votes again. Safe only if the
+    /// copy is up to date. Returns the channels that were marked as copied.
+    fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError>;
 
     /// Durably replaces a missing or incomplete log by one that starts after the ledger, so that the member votes again. The
     /// operator vouches that no member has a later block. Returns false if the log is complete, or if the consensus type cannot
     /// be repaired this way.
-    ///
-    /// # Errors
-    /// The log cannot be read or written.
-    fn accept_loss(&self, _end: &LedgerEnd<'_>) -> Result<bool, String> {
+    fn accept_loss(&self, _end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
         Ok(false)
     }
+}
+
+/// Why the log of a stopped node was not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    #[error("the node has no {name}")]
+    NoLog { name: &'static str },
+    #[error("cannot open the {name}: {source}")]
+    Open { name: &'static str, source: LogError },
+    #[error("this node is not a consenter")]
+    NotMember,
+    /// The consensus type cannot use the end of the ledger.
+    #[error(transparent)]
+    Ledger(Cause),
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+/// `name` is the consensus type's term for the log in error messages.
+pub(crate) fn open_log<'a>(wal: &'a StoppedWal, name: &'static str) -> Result<&'a EngineLog, RepairError> {
+    let log = Option::as_ref(wal).ok_or(RepairError::NoLog { name })?;
+    log.as_ref().map_err(|error| RepairError::Open {
+        name,
+        source: error.clone(),
+    })
 }
 
 /// The end of a channel's ledger, with its members.
@@ -41,11 +58,11 @@ pub trait StoppedLog {
 pub struct LedgerEnd<'a> {
     pub channel: &'a ChannelId,
     pub newest: &'a Block,
-    /// What the newest block carries that carries anything for the consenter.
+    /// The latest non-empty consenter metadata in the ledger.
     pub metadata: &'a ConsenterMetadata,
-    /// By the config in force after it.
+    /// The members according to the latest config.
     pub members: &'a [Member],
-    /// The one of them that this node is.
+    /// This node's entry in `members`, if any.
     pub own: Option<&'a Member>,
 }
 
@@ -56,12 +73,42 @@ impl LedgerEnd<'_> {
     }
 }
 
-/// Whether a log and a ledger belong together.
+/// The result of checking a log against a ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogCheck {
     Good,
-    /// They do, and an operator should know something about it.
+    /// The log matches the ledger, with a note for the operator.
     Note(String),
-    /// The log lacks something that this member may have promised to others.
+    /// The log is missing state on which other members may rely.
     Loss(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::bft::ledger_only::StoppedBft;
+    use crate::raft::ledger_only::StoppedRaft;
+
+    #[test]
+    fn repair_errors_mention_raft_only_for_raft_logs() {
+        let end = LedgerEnd {
+            channel: &ChannelId::parse("ch").unwrap(),
+            newest: &Block::default(),
+            metadata: &ConsenterMetadata::default(),
+            members: &[],
+            own: None,
+        };
+        let error = |log: &dyn StoppedLog| log.begin_anew(&end).unwrap_err().to_string();
+        let missing = StoppedWal::new(None);
+        assert_eq!(error(&StoppedBft(Arc::clone(&missing))), "the node has no log");
+        assert_eq!(error(&StoppedRaft(missing)), "the node has no raft log");
+
+        let broken = StoppedWal::new(Some(Err(LogError::failed("wal", "denied"))));
+        let (bft, raft) = (StoppedBft(Arc::clone(&broken)), StoppedRaft(broken));
+        assert_eq!(error(&bft), "cannot open the log: wal: denied");
+        assert_eq!(bft.accept_copy().unwrap_err().to_string(), error(&bft));
+        assert_eq!(error(&raft), "cannot open the raft log: wal: denied");
+    }
 }

@@ -1,7 +1,7 @@
-//! `Stopwatch`: the times of a driver's work, on their way to the [`ChainMeter`].
+//! `Stopwatch`: measures a driver's latencies and reports them to the [`ChainMeter`].
 //!
-//! The clock is read once for each call, cut, write and block, and not for each envelope. A driver tells what its core
-//! wanted; the core itself knows no time.
+//! The clock is read once per call, cut, write and block, not per envelope. The driver reports the core's actions,
+//! since the core has no clock.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,24 +16,24 @@ use crate::meter::ChainMeter;
 
 pub(crate) struct Stopwatch {
     meter: Arc<dyn ChainMeter>,
-    /// When the first of the envelopes in the cutter came to it; none: it is empty.
+    /// Arrival time of the first envelope in the cutter; `None` if the cutter is empty.
     fill_began: Option<Instant>,
     /// The batch timer runs, so the cutter is not empty.
     is_pending: bool,
-    /// When the oldest and the newest of this node's own envelopes that are not cut were offered.
+    /// Submission times of the oldest and newest local envelopes that are not yet cut.
     oldest: Option<Instant>,
     newest: Option<Instant>,
     /// Writes to the log that are not durable.
     writes: VecDeque<(u64, Instant)>,
-    /// Blocks in the log that are not agreed on.
+    /// Uncommitted blocks in the log.
     proposed: VecDeque<ProposedBlock>,
 }
 
-/// A block that was handed to the log.
+/// A block that was submitted to the log.
 struct ProposedBlock {
     number: u64,
     at: Instant,
-    /// How long it was filled, and its oldest envelope waited, where it was cut here.
+    /// Fill time and wait time of the oldest envelope, if the block was cut on this node.
     cut: Option<Cut>,
 }
 
@@ -43,7 +43,7 @@ struct Cut {
     waited: Option<std::time::Duration>,
 }
 
-/// The first field of a block; what follows is skipped.
+/// Decodes only the header of a block.
 #[derive(Clone, PartialEq, Message)]
 struct Head {
     #[prost(message, optional, tag = "1")]
@@ -67,24 +67,23 @@ impl Stopwatch {
         &*self.meter
     }
 
-    /// A submission that was offered at that time goes to the cutter of this node.
+    /// Records that a submission made at time `offered` goes to the local cutter.
     pub(crate) fn submitted(&mut self, offered: Instant) {
         self.oldest.get_or_insert(offered);
         self.newest = Some(offered);
     }
 
-    /// Nothing is cut on this node now, and it is not known where its envelopes are cut.
+    /// Resets the cutter timings while blocks are not cut on this node.
     pub(crate) fn cuts_nothing(&mut self) {
         (self.oldest, self.newest, self.fill_began, self.is_pending) = (None, None, None, false);
     }
 
-    /// The batch timer was armed: envelopes wait in the cutter; or it stopped: none do.
+    /// Records whether the batch timer is armed, meaning that envelopes are waiting in the cutter.
     pub(crate) fn pending(&mut self, is_pending: bool) {
         self.is_pending = is_pending;
     }
 
-    /// The core has been told something, and what it wanted was noted: the first envelope of the next block may have
-    /// come.
+    /// Called after each step of the core. Starts the fill timer if the first envelope of the next block has arrived.
     pub(crate) fn settled(&mut self) {
         if self.is_pending && self.fill_began.is_none() {
             self.fill_began = Some(Instant::now());
@@ -92,10 +91,10 @@ impl Stopwatch {
         }
     }
 
-    /// A block of normal envelopes was cut, which needs no agreement.
+    /// Records that a block of normal envelopes was cut and needs no consensus.
     pub(crate) fn cut(&mut self) {
         let cut = self.take_cut(Instant::now());
-        self.tell_cut(cut);
+        self.report_cut(cut);
     }
 
     fn take_cut(&mut self, now: Instant) -> Cut {
@@ -108,14 +107,15 @@ impl Stopwatch {
         }
     }
 
-    fn tell_cut(&self, cut: Cut) {
+    fn report_cut(&self, cut: Cut) {
         self.meter.block_filled(cut.filled);
         if let Some(waited) = cut.waited {
             self.meter.block_cut(waited);
         }
     }
 
-    /// Something is written to the log, these entries with it, which were `cut_here` or came from the leader.
+    /// Records the start of a log write containing `entries`, which were either cut locally (`cut_here`) or received
+    /// from the leader.
     pub(crate) fn write_began<'a>(
         &mut self,
         write: u64,
@@ -125,7 +125,7 @@ impl Stopwatch {
         let at = Instant::now();
         self.writes.push_back((write, at));
         for number in entries.filter_map(block_number) {
-            // A later leader's take the places of those that were not agreed on.
+            // Blocks from a later leader replace uncommitted blocks.
             while self.proposed.back().is_some_and(|last| last.number >= number) {
                 self.proposed.pop_back();
             }
@@ -134,22 +134,22 @@ impl Stopwatch {
         }
     }
 
-    /// Everything up to this write is durable.
+    /// Records that all writes up to this one are durable.
     pub(crate) fn write_ended(&mut self, write: u64) {
         while let Some((_, at)) = self.writes.pop_front_if(|(number, _)| *number <= write) {
             self.meter.log_written(at.elapsed());
         }
     }
 
-    /// A block is agreed on.
+    /// Records that a block is committed.
     pub(crate) fn committed(&mut self, BlockNumber(number): BlockNumber, is_config: bool) {
         while let Some(block) = self.proposed.pop_front_if(|block| block.number <= number) {
             if block.number == number {
                 self.meter.block_committed(block.at.elapsed());
             }
-            // A config is not cut: it comes as a block of its own.
+            // A config block bypasses the cutter.
             if let Some(cut) = block.cut.filter(|_| block.number == number && !is_config) {
-                self.tell_cut(cut);
+                self.report_cut(cut);
             }
         }
     }
@@ -171,11 +171,11 @@ mod tests {
 
     const STEP: Duration = Duration::from_secs(1);
 
-    /// Notes what it is told.
+    /// A meter that records all measurements.
     #[derive(Default)]
-    struct Told(Mutex<Vec<(&'static str, u64)>>);
+    struct RecordingMeter(Mutex<Vec<(&'static str, u64)>>);
 
-    impl Told {
+    impl RecordingMeter {
         fn note(&self, what: &'static str, time: Duration) {
             self.0.lock().unwrap().push((what, time.as_secs()));
         }
@@ -185,7 +185,7 @@ mod tests {
         }
     }
 
-    impl ChainMeter for Told {
+    impl ChainMeter for RecordingMeter {
         fn block_filled(&self, within: Duration) {
             self.note("filled", within);
         }
@@ -203,9 +203,9 @@ mod tests {
         }
     }
 
-    fn watch() -> (Arc<Told>, Stopwatch) {
-        let told = Arc::<Told>::default();
-        (Arc::clone(&told), Stopwatch::new(told))
+    fn watch() -> (Arc<RecordingMeter>, Stopwatch) {
+        let recorder = Arc::<RecordingMeter>::default();
+        (Arc::clone(&recorder), Stopwatch::new(recorder))
     }
 
     fn entry(number: u64) -> Bytes {
@@ -220,8 +220,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_block_fills_from_its_first_envelope_and_the_rest_of_an_overflow_from_the_cut() {
-        let (told, mut watch) = watch();
+    async fn fill_time_starts_at_first_envelope_or_overflow_cut() {
+        let (recorder, mut watch) = watch();
         let offered = Instant::now();
         pass(1).await;
         watch.submitted(offered);
@@ -229,47 +229,50 @@ mod tests {
         watch.settled();
         pass(2).await;
         watch.submitted(Instant::now());
-        watch.cut(); // and the newcomer stays
+        watch.cut(); // the new envelope stays in the cutter
         watch.settled();
-        assert_eq!(told.take(), [("filled", 2), ("cut", 3)]);
+        assert_eq!(recorder.take(), [("filled", 2), ("cut", 3)]);
         pass(4).await;
         watch.pending(false);
         watch.cut();
         watch.settled();
-        assert_eq!(told.take(), [("filled", 4), ("cut", 4)]);
-        watch.cut(); // of an envelope that closed its block at once
-        assert_eq!(told.take(), [("filled", 0)]);
+        assert_eq!(recorder.take(), [("filled", 4), ("cut", 4)]);
+        watch.cut(); // this envelope filled its block immediately
+        assert_eq!(recorder.take(), [("filled", 0)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn blocks_are_timed_from_the_log_to_the_agreement() {
-        let (told, mut watch) = watch();
+    async fn blocks_are_timed_from_log_write_to_commit() {
+        let (recorder, mut watch) = watch();
         watch.write_began(1, [&entry(5), &Bytes::new()].into_iter(), true);
         pass(1).await;
         watch.write_began(2, [&entry(6), &entry(7)].into_iter(), true);
         pass(1).await;
         watch.write_ended(1);
-        assert_eq!(told.take(), [("written", 2)]);
+        assert_eq!(recorder.take(), [("written", 2)]);
         watch.committed(BlockNumber(5), false);
-        assert_eq!(told.take(), [("committed", 2), ("filled", 0)]);
+        assert_eq!(recorder.take(), [("committed", 2), ("filled", 0)]);
         watch.committed(BlockNumber(6), true);
-        assert_eq!(told.take(), [("committed", 1)]);
-        watch.write_began(3, std::iter::once(&entry(7)), false); // of another leader
+        assert_eq!(recorder.take(), [("committed", 1)]);
+        watch.write_began(3, std::iter::once(&entry(7)), false); // from another leader
         pass(3).await;
         watch.write_ended(3);
         watch.committed(BlockNumber(7), false);
-        assert_eq!(told.take(), [("written", 4), ("written", 3), ("committed", 3)]);
+        assert_eq!(
+            recorder.take(),
+            [("written", 4), ("written", 3), ("committed", 3)]
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_others_cut_is_not_timed() {
-        let (told, mut watch) = watch();
+    async fn blocks_cut_by_other_nodes_are_not_timed() {
+        let (recorder, mut watch) = watch();
         watch.submitted(Instant::now());
         watch.cuts_nothing();
         pass(5).await;
         watch.submitted(Instant::now());
         pass(1).await;
         watch.cut();
-        assert_eq!(told.take(), [("filled", 0), ("cut", 1)]);
+        assert_eq!(recorder.take(), [("filled", 0), ("cut", 1)]);
     }
 }

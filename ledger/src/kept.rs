@@ -1,19 +1,19 @@
-//! What a pruned chain has below its first segment file: a mark, and single blocks.
+//! The files of a pruned chain below its first segment: a marker and individual blocks.
 //!
 //! ```text
 //! blocks-<first>.v1-first   empty; all blocks from <first> on are in segment files
 //! kept-<n>.v1               one record, of a block below <first>
 //! ```
 //!
-//! The mark is named like a segment file of another version. So a program that knows no pruning refuses the folder, and does not
-//! take it for a damaged one.
+//! The marker is named like a segment file of another format version. A version without pruning therefore rejects the
+//! folder instead of treating it as corrupt.
 
 use std::collections::BTreeSet;
 use std::io;
 
 use protos::{BlockNumber, Height, SealedBlock};
 
-use crate::disk::{Directory, clear};
+use crate::disk::{Directory, clear, replace};
 use crate::reader::ReadError;
 use crate::segment::record::Head;
 use crate::segment::recover::{Damage, ReadFault, read_head, read_record};
@@ -57,19 +57,20 @@ pub(crate) fn read(folder: &dyn Directory, block: BlockNumber) -> Result<SealedB
     })
 }
 
-/// Its name is durable with the next sync of the folder.
+/// Writes a kept block. Its name becomes durable with the next sync of the folder.
 pub(crate) fn write(folder: &dyn Directory, block: &SealedBlock) -> io::Result<()> {
     let number = block.number();
     let head = Head::of(number, Height(number.0), block.bytes());
-    let head = head.ok_or_else(|| io::Error::other("the block is too long"))?;
-    clear(folder, UNFINISHED);
-    let file = folder.create(UNFINISHED)?;
-    file.write_at(0, &[&head.encode(), block.bytes()])?;
-    file.sync()?;
-    folder.rename(UNFINISHED, &file_name(number))
+    let head = head.ok_or_else(|| io::Error::other("the block is too large"))?;
+    replace(
+        folder,
+        UNFINISHED,
+        &file_name(number),
+        &[&head.encode(), block.bytes()],
+    )
 }
 
-/// Moves the mark from `old` to `new`, after the kept blocks are durable. Durable when it returns.
+/// Durably moves the pruning marker from `old` to `new`, after syncing the kept blocks.
 pub(crate) fn mark(folder: &dyn Directory, old: BlockNumber, new: BlockNumber) -> io::Result<()> {
     folder.sync_dir()?;
     match folder.create(&mark_name(new)) {
@@ -80,18 +81,18 @@ pub(crate) fn mark(folder: &dyn Directory, old: BlockNumber, new: BlockNumber) -
     Ok(())
 }
 
-/// Deletes what a pruning has left that a crash interrupted. What cannot be deleted is never read.
+/// Deletes the leftovers of a pruning that a crash interrupted. Files that cannot be deleted are never read.
 pub(crate) fn finish_pruning(folder: &dyn Directory, listing: &Listing) -> io::Result<()> {
     if listing.first > BlockNumber::GENESIS {
-        // The mark may be that of a process that was killed before its sync.
+        // The process that wrote the marker may have been killed before syncing it.
         folder.sync_dir()?;
     }
     listing.leftovers.iter().for_each(|name| clear(folder, name));
     Ok(())
 }
 
-/// Which of the blocks from `first - 1` to `end - 1` stay when those before `end` go: each config block and the one before it, by
-/// which a chain is verified; blocks 0 and 1, which identify it; and the one that block `end` links to.
+/// Selects the blocks from `first - 1` to `end - 1` to keep when pruning up to `end`: each config block and its
+/// predecessor, which verify the chain; blocks 0 and 1, which identify it; and the block that `end` links to.
 pub(crate) fn to_keep<E>(
     first: BlockNumber,
     end: BlockNumber,

@@ -1,7 +1,8 @@
-//! Finds a block's record. The locations of the newest blocks are in memory. For an older one reading begins
-//! at the nearest record before it of
+//! Finds a block's record. The locations of the newest blocks are in memory. For an older block, the scan starts at the
+//! nearest preceding record among:
 //!
-//! * what the [`Index`] has an entry of, fewer than [`STRIDE_BLOCKS`](crate::index::STRIDE_BLOCKS) blocks before it;
+//! * the entries of the [`Index`], the nearest of which is fewer than [`STRIDE_BLOCKS`](crate::index::STRIDE_BLOCKS)
+//!   blocks earlier;
 //! * the recently read blocks, so that sequential reads skip nothing; and
 //! * the beginning of its segment file, which exists even if the index fails.
 
@@ -14,35 +15,35 @@ use protos::{BlockNumber, ChannelId};
 use crate::index::Index;
 use crate::segment::{RecordLocation, RecordStart};
 
-/// How many locations are gathered before the index is told of them at once.
+/// Number of locations that are batched into one index update.
 const INDEX_BATCH_RECORDS: usize = 1024;
-/// How many bytes of blocks: what has to be read again after a crash stays about below it.
+/// Bytes of blocks per index update, which roughly bounds the data to reread after a crash.
 const INDEX_BATCH_BYTES: u64 = 32 << 20;
-/// Positions after recently read blocks that are kept, one for each reader. Further readers use the index.
-const READ_LATELY_MAX: usize = 64;
+/// The maximum number of remembered read positions, one per reader. Additional readers use the index.
+const RECENT_READS_MAX: usize = 64;
 
 /// Finds the records of one channel's durable blocks.
 pub(crate) struct RecordLocator {
     channel: ChannelId,
     index: Arc<dyn Index>,
-    /// Blocks before this one are in no segment file.
+    /// Blocks before this one are not in any segment file.
     first: AtomicU64,
     newest: RwLock<RecentLocations>,
-    /// Behind the blocks that were read lately, the latest at the back.
-    read_lately: Mutex<VecDeque<RecordStart>>,
+    /// The positions after recently read blocks, with the most recent at the back.
+    recent_reads: Mutex<VecDeque<RecordStart>>,
 }
 
 struct RecentLocations {
     /// First blocks of all segment files, ascending.
     segments: Vec<BlockNumber>,
-    /// The block `recent` begins with; the index was told of those before.
+    /// The first block in `recent`. Earlier blocks have been added to the index.
     first: BlockNumber,
     recent: Vec<RecordLocation>,
     recent_bytes: u64,
 }
 
 impl RecordLocator {
-    /// Finds blocks from `first` on; the index knows those before it.
+    /// Creates a locator whose index covers the blocks before `first`.
     pub(crate) fn new(channel: ChannelId, index: Arc<dyn Index>, first: BlockNumber) -> Self {
         let newest = RecentLocations {
             segments: Vec::new(),
@@ -55,7 +56,7 @@ impl RecordLocator {
             index,
             first: AtomicU64::new(0),
             newest: RwLock::new(newest),
-            read_lately: Mutex::default(),
+            recent_reads: Mutex::default(),
         }
     }
 
@@ -76,7 +77,7 @@ impl RecordLocator {
         newest.segments.clone()
     }
 
-    /// Adds the locations of the blocks that come next; they are durable.
+    /// Adds the locations of the next blocks, which must be durable.
     pub(crate) fn add(&self, locations: &[RecordLocation]) {
         let mut newest = self.write();
         for location in locations {
@@ -93,7 +94,7 @@ impl RecordLocator {
         }
     }
 
-    /// Adds the locations that the index lacks. If it fails, they stay in memory.
+    /// Adds the locations that the index lacks. If the update fails, the locations stay in memory.
     ///
     /// Only the one writer of the channel calls this, so nothing is added between the two locks.
     pub(crate) fn flush_to_index(&self) {
@@ -110,7 +111,8 @@ impl RecordLocator {
         newest.recent_bytes = 0;
     }
 
-    /// The record of block `number`, which must be durable, or one before it in the same file.
+    /// Returns the start of the record of block `number`, or of an earlier record in the same file. The block must be
+    /// durable.
     pub(crate) fn find(&self, number: BlockNumber) -> RecordStart {
         let newest = self.newest.read().unwrap_or_else(PoisonError::into_inner);
         let recent = number.0.checked_sub(newest.first.0);
@@ -122,7 +124,7 @@ impl RecordLocator {
         let beginning = RecordStart::beginning(self.segment_of(number));
         let is_on_the_way =
             |start: &RecordStart| start.segment == beginning.segment && start.number <= number;
-        let read = last(self.read_lately().iter().copied().filter(is_on_the_way));
+        let read = last(self.recent_reads().iter().copied().filter(is_on_the_way));
         if let Some(start) = read.filter(|start| start.number == number) {
             return start;
         }
@@ -134,15 +136,15 @@ impl RecordLocator {
 
     /// Notes where the record after a read block begins, for a read of the next block.
     pub(crate) fn remember_read(&self, next: RecordStart) {
-        let mut starts = self.read_lately();
-        if starts.len() == READ_LATELY_MAX {
+        let mut starts = self.recent_reads();
+        if starts.len() == RECENT_READS_MAX {
             starts.pop_front();
         }
         starts.push_back(next);
     }
 
-    fn read_lately(&self) -> MutexGuard<'_, VecDeque<RecordStart>> {
-        self.read_lately.lock().unwrap_or_else(PoisonError::into_inner)
+    fn recent_reads(&self) -> MutexGuard<'_, VecDeque<RecordStart>> {
+        self.recent_reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// First block of the segment file that holds block `number`.
@@ -150,7 +152,8 @@ impl RecordLocator {
         self.segments_around(number).0
     }
 
-    /// First block of the segment file that holds block `number`, and that of the next file, if there is one.
+    /// Returns the first block of the segment file that contains block `number`, and the first block of the next file,
+    /// if any.
     pub(crate) fn segments_around(&self, number: BlockNumber) -> (BlockNumber, Option<BlockNumber>) {
         let newest = self.newest.read().unwrap_or_else(PoisonError::into_inner);
         let after = newest.segments.partition_point(|first| *first <= number);
@@ -159,8 +162,8 @@ impl RecordLocator {
         (before.copied().unwrap_or(self.first()), next)
     }
 
-    /// Takes over the locations in the segment file that begins with `first` and was written anew. Only the one writer of
-    /// the channel calls this.
+    /// Updates the locations of the rewritten segment file that begins with `first`. Only the channel's writer calls
+    /// this.
     pub(crate) fn relocate(&self, first: BlockNumber, locations: &[RecordLocation]) {
         let mut newest = self.write();
         if let Err(at) = newest.segments.binary_search(&first) {
@@ -177,9 +180,9 @@ impl RecordLocator {
             *known = *location;
         }
         drop(newest);
-        self.read_lately().clear();
+        self.recent_reads().clear();
         if !indexed.is_empty() {
-            // If it fails, blocks are found from the beginning of their file.
+            // If the index update fails, blocks are found by scanning from the beginning of their file.
             let _ = self.index.insert(&self.channel, first, indexed);
         }
     }
@@ -189,7 +192,7 @@ impl RecordLocator {
     }
 }
 
-/// The one that is furthest on.
+/// Returns the start with the highest block number.
 fn last(starts: impl Iterator<Item = RecordStart>) -> Option<RecordStart> {
     starts.max_by_key(|start| start.number)
 }

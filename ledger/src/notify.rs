@@ -14,7 +14,7 @@ pub type HeightWatcher = Box<dyn Fn(Height) + Send + Sync>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadableBlock {
     pub number: BlockNumber,
-    /// With file and place.
+    /// The error message, including file and offset.
     pub reason: String,
 }
 
@@ -32,7 +32,7 @@ pub type DamageWatcher = Box<dyn Fn(UnreadableBlock) + Send + Sync>;
 
 type Watcher<T> = Box<dyn Fn(T) + Send + Sync>;
 
-/// The watchers of one channel. They stay as long as the channel is open.
+/// The watchers of one channel, which remain registered while the channel is open.
 pub(crate) struct Watchers<T>(RwLock<Vec<Watcher<T>>>);
 
 impl<T> Default for Watchers<T> {
@@ -53,9 +53,9 @@ impl<T: Clone> Watchers<T> {
         self.0.write().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    pub(crate) fn tell(&self, news: &T) {
+    pub(crate) fn notify(&self, event: &T) {
         let watchers = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        watchers.iter().for_each(|watcher| watcher(news.clone()));
+        watchers.iter().for_each(|watcher| watcher(event.clone()));
     }
 }
 

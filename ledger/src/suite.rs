@@ -1,8 +1,8 @@
 //! Tests that every disk must pass: [`RealDisk`](crate::disk::RealDisk), [`SimDisk`](crate::disk::SimDisk)
 //! and any other.
 //!
-//! Each test gets an empty folder of its own and panics with what went wrong. Power losses are not tested,
-//! since a test cannot cause one on a real disk.
+//! Each test gets its own empty folder and panics on failure. Power loss is not tested, since a test cannot cause one
+//! on a real disk.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::disk::{Directory, Entry, EntryKind, File};
 use crate::index::MemoryIndex;
 use crate::{BlockStore, LedgerFactory, LedgerOptions, OpenError};
 
-/// One test: its name is the sentence it proves.
+/// A test and a description of the behaviour that it checks.
 pub type DiskTest = (&'static str, fn(&Arc<dyn Directory>));
 
 pub const TESTS: [DiskTest; 11] = [
@@ -22,31 +22,34 @@ pub const TESTS: [DiskTest; 11] = [
         "a file is written in parts and read back",
         parts_are_written_in_a_row,
     ),
-    ("a read ends with the file", a_read_ends_with_the_file),
+    ("a read stops at the end of the file", a_read_ends_with_the_file),
     (
-        "a file is cut and extended with zeros",
+        "a file is truncated and extended with zeros",
         a_file_is_cut_and_extended,
     ),
-    ("a name is taken once and found again", a_name_is_taken_once),
-    ("a rename takes the place of a file", a_rename_takes_the_place),
     (
-        "a removed file is read through open handles",
+        "a name can be created once and is then listed",
+        a_name_is_taken_once,
+    ),
+    (
+        "a rename replaces an existing file",
+        rename_replaces_existing_file,
+    ),
+    (
+        "a removed file remains readable through open handles",
         a_removed_file_stays_readable,
     ),
-    ("folders nest and go when they are empty", folders_nest),
-    ("a lock has one holder", a_lock_has_one_holder),
+    ("folders nest and can be removed when empty", folders_nest),
+    ("a lock is exclusive", a_lock_has_one_holder),
     ("a chain is read back after a restart", a_chain_survives_a_restart),
     (
-        "a removed channel can be made anew",
-        a_removed_channel_begins_anew,
+        "a removed channel can be recreated",
+        removed_channel_can_be_recreated,
     ),
-    (
-        "channels do not notice each other",
-        channels_do_not_notice_each_other,
-    ),
+    ("channels are independent", channels_do_not_notice_each_other),
 ];
 
-/// Runs all tests, each in a folder that `make` has just made.
+/// Runs all tests, each in a new folder from `make`.
 pub fn run(mut make: impl FnMut() -> Arc<dyn Directory>) {
     for (name, test) in TESTS {
         println!("disk suite: {name}");
@@ -58,7 +61,10 @@ fn content(file: &dyn File) -> Vec<u8> {
     let len = file.len().expect("length");
     let mut bytes = vec![0; usize::try_from(len).expect("small file")];
     let count = file.read_at(0, &mut bytes).expect("read");
-    assert_eq!(count as u64, len, "a short read inside the file");
+    assert_eq!(
+        count as u64, len,
+        "unexpected short read before the end of the file"
+    );
     bytes
 }
 
@@ -70,9 +76,9 @@ fn parts_are_written_in_a_row(disk: &Arc<dyn Directory>) {
     let file = disk.create("f").expect("create");
     assert!(file.is_empty().expect("length"));
     file.write_at(0, &[b"ab", b"", b"c"]).expect("write");
-    file.write_at(3, &[b"de"]).expect("write behind it");
-    file.write_at(1, &[b"B"]).expect("write inside it");
-    file.write_at(5, &[b"f"]).expect("write behind it again");
+    file.write_at(3, &[b"de"]).expect("append");
+    file.write_at(1, &[b"B"]).expect("overwrite");
+    file.write_at(5, &[b"f"]).expect("append again");
     file.sync().expect("sync");
     assert_eq!(content(&*file), b"aBcdef");
     assert_eq!(content(&*disk.open("f").expect("open")), b"aBcdef");
@@ -85,7 +91,7 @@ fn a_read_ends_with_the_file(disk: &Arc<dyn Directory>) {
     assert_eq!(file.read_at(0, &mut buffer).expect("read"), 3);
     assert_eq!(file.read_at(2, &mut buffer).expect("read at the end"), 2);
     assert_eq!(&buffer[..2], b"cd");
-    assert_eq!(file.read_at(9, &mut buffer).expect("read behind the end"), 0);
+    assert_eq!(file.read_at(9, &mut buffer).expect("read past the end"), 0);
 }
 
 fn a_file_is_cut_and_extended(disk: &Arc<dyn Directory>) {
@@ -94,7 +100,7 @@ fn a_file_is_cut_and_extended(disk: &Arc<dyn Directory>) {
     file.truncate(2).expect("cut");
     file.truncate(3).expect("extend");
     assert_eq!(content(&*file), b"ab\0");
-    file.write_at(3, &[b"e"]).expect("write behind it");
+    file.write_at(3, &[b"e"]).expect("append");
     file.sync().expect("sync");
     assert_eq!(content(&*file), b"ab\0e");
 }
@@ -120,7 +126,7 @@ fn a_name_is_taken_once(disk: &Arc<dyn Directory>) {
     assert_eq!(names, expected);
 }
 
-fn a_rename_takes_the_place(disk: &Arc<dyn Directory>) {
+fn rename_replaces_existing_file(disk: &Arc<dyn Directory>) {
     disk.create("old")
         .expect("create")
         .write_at(0, &[b"1"])
@@ -145,11 +151,14 @@ fn a_removed_file_stays_readable(disk: &Arc<dyn Directory>) {
 
 fn folders_nest(disk: &Arc<dyn Directory>) {
     let outer = disk.folder("outer").expect("folder");
-    let inner = outer.folder("inner").expect("folder in it");
+    let inner = outer.folder("inner").expect("create subfolder");
     inner.create("f").expect("create");
-    let same = disk.folder("outer").expect("folder again").folder("inner");
-    assert_eq!(same.expect("folder in it again").list().expect("list").len(), 1);
-    assert!(outer.remove_folder("inner").is_err(), "removed with a file in it");
+    let same = disk.folder("outer").expect("reopen folder").folder("inner");
+    assert_eq!(same.expect("reopen subfolder").list().expect("list").len(), 1);
+    assert!(
+        outer.remove_folder("inner").is_err(),
+        "a non-empty folder was removed"
+    );
     inner.remove_file("f").expect("remove");
     outer.remove_folder("inner").expect("remove folder");
     assert!(outer.list().expect("list").is_empty());
@@ -170,7 +179,7 @@ fn chain(count: u64) -> Vec<SealedBlock> {
         let len = usize::try_from(number).expect("small number") * 10;
         let entry = Bytes::from(vec![1; len]);
         let block = protos::block::next(BlockNumber(number), &previous, vec![entry]);
-        let sealed = SealedBlock::seal(&block).expect("it has a header");
+        let sealed = SealedBlock::seal(&block).expect("the block has a header");
         previous = *sealed.hash();
         sealed
     };
@@ -187,7 +196,7 @@ fn factory(disk: &Arc<dyn Directory>) -> LedgerFactory {
 }
 
 fn channel(name: &str) -> ChannelId {
-    ChannelId::parse(name).expect("a channel name")
+    ChannelId::parse(name).expect("valid channel name")
 }
 
 fn fill(store: &mut BlockStore, blocks: &[SealedBlock]) {
@@ -216,22 +225,28 @@ fn a_chain_survives_a_restart(disk: &Arc<dyn Directory>) {
     assert_eq!(read(&store), blocks);
     let files = disk.folder("chains").and_then(|chains| chains.folder("one"));
     let files = files.and_then(|folder| folder.list()).expect("list");
-    assert!(files.len() > 5, "the segment files did not roll");
+    assert!(files.len() > 5, "the segment files did not roll over");
 }
 
-fn a_removed_channel_begins_anew(disk: &Arc<dyn Directory>) {
+fn removed_channel_can_be_recreated(disk: &Arc<dyn Directory>) {
     let factory = factory(disk);
     let name = channel("one");
     let mut store = factory.open_channel(&name).expect("open");
     fill(&mut store, &chain(20));
     let reader = store.reader();
-    assert!(factory.remove(&name).is_err(), "removed while open");
+    assert!(
+        factory.remove(&name).is_err(),
+        "a channel was removed while it was open"
+    );
     drop(store);
     factory.remove(&name).expect("remove");
-    assert!(reader.get(BlockNumber(0)).is_err(), "removed, and still there");
+    assert!(
+        reader.get(BlockNumber(0)).is_err(),
+        "a removed channel is still readable"
+    );
     assert!(factory.channels().is_empty());
     assert!(factory.remove(&name).is_err(), "removed twice");
-    let mut store = factory.open_channel(&name).expect("open anew");
+    let mut store = factory.open_channel(&name).expect("reopen");
     assert_eq!(store.height(), Height::EMPTY);
     fill(&mut store, &chain(3));
     assert_eq!(read(&store), chain(3));

@@ -26,7 +26,7 @@ fn open(location: &Path) -> LedgerFactory {
     LedgerFactory::open(options(location)).unwrap()
 }
 
-/// Appends `count` blocks of 100 bytes and a bit, in groups of ten.
+/// Appends `count` blocks of just over 100 bytes, in groups of ten.
 fn grow(store: &mut BlockStore, count: u64) {
     let tip = store.reader().tip().unwrap();
     let mut previous = tip.map_or([0; 32], |block| *block.hash());
@@ -59,7 +59,7 @@ fn the_real_disk_passes_the_suite() {
 }
 
 #[test]
-fn a_reopened_folder_reads_nothing_again() {
+fn reopening_a_folder_rereads_no_blocks() {
     let folder = tempfile::tempdir().unwrap();
     for round in 1..4 {
         let factory = open(folder.path());
@@ -74,7 +74,7 @@ fn a_reopened_folder_reads_nothing_again() {
 }
 
 #[test]
-fn a_missing_or_spoilt_index_is_rebuilt() {
+fn missing_or_corrupt_index_is_rebuilt() {
     let folder = tempfile::tempdir().unwrap();
     grow(
         &mut open(folder.path()).open_channel(&channel("one")).unwrap(),
@@ -83,7 +83,7 @@ fn a_missing_or_spoilt_index_is_rebuilt() {
     let index = folder.path().join(INDEX);
     let database = index.join("db");
     let len = fs::metadata(&database).unwrap().len();
-    let spoil: [&dyn Fn(); 3] = [
+    let corrupt: [&dyn Fn(); 3] = [
         &|| fs::remove_dir_all(&index).unwrap(),
         &|| fs::write(&database, vec![0xa5; usize::try_from(len).unwrap()]).unwrap(),
         &|| {
@@ -91,8 +91,8 @@ fn a_missing_or_spoilt_index_is_rebuilt() {
             file.set_len(len / 3).unwrap();
         },
     ];
-    for (round, spoil) in spoil.iter().enumerate() {
-        spoil();
+    for (round, corrupt) in corrupt.iter().enumerate() {
+        corrupt();
         let factory = open(folder.path());
         let state = factory.index_state();
         assert!(
@@ -111,7 +111,7 @@ fn a_missing_or_spoilt_index_is_rebuilt() {
 }
 
 #[test]
-fn a_second_user_of_the_folder_is_told_so() {
+fn second_open_of_locked_folder_fails() {
     let folder = tempfile::tempdir().unwrap();
     let first = open(folder.path());
     let error = LedgerFactory::open(options(folder.path())).unwrap_err();
@@ -123,7 +123,7 @@ fn a_second_user_of_the_folder_is_told_so() {
 }
 
 #[test]
-fn nobody_else_can_read_what_is_made() {
+fn created_files_are_private_to_owner() {
     let folder = tempfile::tempdir().unwrap();
     let location = folder.path().join("a/b");
     grow(&mut open(&location).open_channel(&channel("one")).unwrap(), 5);
@@ -131,7 +131,7 @@ fn nobody_else_can_read_what_is_made() {
     while let Some(path) = to_visit.pop() {
         let data = fs::metadata(&path).unwrap();
         assert_eq!(data.permissions().mode() & 0o077, 0, "{}", path.display());
-        // sled makes files as it likes; their folder is closed.
+        // sled chooses its own file modes, but their folder is private.
         if data.is_dir() && !path.ends_with(INDEX) {
             to_visit.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
         }
@@ -139,7 +139,7 @@ fn nobody_else_can_read_what_is_made() {
 }
 
 /// Every path below `root` with its content.
-fn picture(root: &Path) -> Vec<(String, Vec<u8>)> {
+fn snapshot(root: &Path) -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
     let mut to_visit = vec![root.to_owned()];
     while let Some(path) = to_visit.pop() {
@@ -155,24 +155,24 @@ fn picture(root: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn a_channel_of_the_reference_implementation_is_refused_and_left_alone() {
+fn fabric_channel_folder_is_rejected_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let foreign = folder.path().join("chains/theirs");
     fs::create_dir_all(&foreign).unwrap();
     fs::write(foreign.join("blockfile_000000"), b"blocks").unwrap();
     fs::create_dir_all(folder.path().join("pendingops/remove")).unwrap();
-    // Somebody put it into a folder of ours.
+    // The Fabric channel was copied into an Ordain data folder.
     fs::write(folder.path().join("ordain.lock"), b"").unwrap();
     for marked in [false, true] {
         if marked {
             fs::write(folder.path().join("pendingops/remove/theirs.remove"), b"").unwrap();
         }
-        let before = picture(&foreign);
+        let before = snapshot(&foreign);
         let factory = open(folder.path());
         assert_eq!(factory.channels(), [channel("theirs")]);
         let text = factory.open_channel(&channel("theirs")).unwrap_err().to_string();
         assert!(
-            text.contains("chains/theirs/blockfile_000000 is a block file of the reference"),
+            text.contains("chains/theirs/blockfile_000000 is a Fabric block file"),
             "{text}"
         );
         assert!(matches!(
@@ -184,12 +184,12 @@ fn a_channel_of_the_reference_implementation_is_refused_and_left_alone() {
         ));
         grow(&mut factory.open_channel(&channel("ours")).unwrap(), 3);
         factory.remove(&channel("ours")).unwrap();
-        assert_eq!(picture(&foreign), before);
+        assert_eq!(snapshot(&foreign), before);
     }
 }
 
 #[test]
-fn a_data_folder_of_the_reference_implementation_is_refused_and_nothing_in_it_changes() {
+fn fabric_data_folder_is_rejected_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let chain = folder.path().join("chains/theirs");
     fs::create_dir_all(&chain).unwrap();
@@ -209,19 +209,19 @@ fn a_data_folder_of_the_reference_implementation_is_refused_and_nothing_in_it_ch
 }
 
 #[test]
-fn an_index_of_the_reference_implementation_is_refused_and_left_alone() {
+fn fabric_index_is_rejected_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let index = folder.path().join("index");
     fs::create_dir_all(&index).unwrap();
     fs::write(index.join("CURRENT"), b"MANIFEST-000001\n").unwrap();
-    let before = picture(&index);
+    let before = snapshot(&index);
     let error = LedgerFactory::open(options(folder.path())).unwrap_err();
     assert!(matches!(error, FactoryError::Foreign { file, .. } if file == index.join("CURRENT")));
-    assert_eq!(picture(&index), before);
+    assert_eq!(snapshot(&index), before);
 }
 
 #[test]
-fn one_damaged_channel_does_not_keep_the_others_from_opening() {
+fn damaged_channel_does_not_affect_other_channels() {
     let folder = tempfile::tempdir().unwrap();
     let factory = open(folder.path());
     for name in ["bad", "good"] {
@@ -249,7 +249,7 @@ fn one_damaged_channel_does_not_keep_the_others_from_opening() {
 }
 
 #[test]
-fn a_channel_whose_blocks_are_all_gone_is_named_until_the_index_forgets_it() {
+fn lost_channel_is_reported_until_index_forgets_it() {
     let folder = tempfile::tempdir().unwrap();
     let factory = open(folder.path());
     for name in ["emptied", "gone", "here", "removed"] {
@@ -287,7 +287,7 @@ fn a_removal_that_an_earlier_process_began_is_finished() {
 }
 
 #[test]
-fn an_empty_channel_folder_is_a_chain_of_height_0_even_if_the_index_knows_more() {
+fn empty_channel_folder_has_height_0_despite_index() {
     let folder = tempfile::tempdir().unwrap();
     grow(
         &mut open(folder.path()).open_channel(&channel("one")).unwrap(),

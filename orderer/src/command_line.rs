@@ -1,11 +1,11 @@
-//! The program `orderer`: command line, configuration, log, exit codes.
+//! The `orderer` binary: command line, configuration, logging and exit codes.
 //!
 //! | exit code | meaning |
 //! |---|---|
-//! | 0 | it ran and was asked to stop, or printed what it was asked for |
-//! | 1 | the command line, the configuration, or a listener: something to correct in what it was told |
-//! | 2 | the node's identity, its data folder, or the logging spec or format; SIGQUIT |
-//! | 143, 130 | a second SIGTERM or SIGINT, before the end was reached |
+//! | 0 | clean shutdown, or the requested output was printed |
+//! | 1 | invalid command line or configuration, or a listener cannot start |
+//! | 2 | invalid node identity, data folder, logging spec or logging format; or SIGQUIT |
+//! | 143, 130 | a second SIGTERM or SIGINT before shutdown finished |
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,12 +16,11 @@ use cli::{Failure, convention, output};
 
 use crate::LOGGER;
 use crate::config::{self, Config, ConfigError, Effective, Environment, environment};
-use crate::config_check;
 use crate::loggers::LOGGERS;
 use crate::quickstart;
 use crate::server::operations::version;
 use crate::server::{self, RunError};
-use crate::tools::{doctor, ledger};
+use crate::tools::{config_check, doctor, ledger};
 
 /// Exit status for an invalid command line or invalid settings. It is 2 in the other binaries, but here 2 means [`NODE_FAILURE`].
 const USAGE: u8 = 1;
@@ -29,29 +28,30 @@ const USAGE: u8 = 1;
 const NODE_FAILURE: u8 = 2;
 
 const TEACHING: &str = "\
-Try it, without any file:
+Get started without a config file:
   orderer quickstart
 
 Run a node:
   orderer --config /etc/my-node/orderer.yaml
 
 Without --config, the node reads orderer.yaml from $FABRIC_CFG_PATH, the current folder, or /etc/hyperledger/fabric, in
-that order. The file has the keys of Hyperledger Fabric's orderer.yaml. Environment variables override them:
-General.ListenPort is ORDERER_GENERAL_LISTENPORT. At startup the log lists all settings in force.
+that order. The file uses the same keys as Hyperledger Fabric's orderer.yaml. Environment variables override them:
+ORDERER_GENERAL_LISTENPORT overrides General.ListenPort. All effective settings are logged at startup.
 
 Use ordain or osnadmin to join, list and remove channels through the admin listener (Admin.ListenAddress):
   ordain channel join --admin 127.0.0.1:9443 --block genesis.block --ca ... --client-cert ... --client-key ...
 
-Help and examples for a command: orderer COMMAND --help
+Show help and examples for a command: orderer COMMAND --help
 
-The log goes to standard error. FABRIC_LOGGING_SPEC sets levels, FABRIC_LOGGING_FORMAT the format:
+Logs are written to standard error. FABRIC_LOGGING_SPEC sets the log levels, and FABRIC_LOGGING_FORMAT sets the format:
   FABRIC_LOGGING_SPEC=info:orderer.common.broadcast=debug FABRIC_LOGGING_FORMAT=json orderer";
 
 /// An ordering service node: accepts envelopes, agrees on their order with the other orderers, and serves blocks.
 #[derive(Debug, Parser)]
 #[command(name = "orderer", version, after_help = TEACHING)]
 struct CommandLine {
-    /// The node's orderer.yaml [default: the one in `FABRIC_CFG_PATH`, the current folder, or /etc/hyperledger/fabric]
+    /// Path to the node's orderer.yaml [default: search `FABRIC_CFG_PATH`, the current folder, then
+    /// /etc/hyperledger/fabric]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(subcommand)]
@@ -59,24 +59,23 @@ struct CommandLine {
 }
 
 const TEACHING_START: &str = "\
-Reads orderer.yaml, opens the channels in the data folder, and serves them until SIGTERM. Then it accepts no more
-envelopes, orders those that it has accepted, and transfers leadership. A second SIGTERM stops it immediately. SIGUSR1
-writes a report of its threads and channels to the log.
+Reads orderer.yaml, opens the channels in the data folder, and serves them until SIGTERM. The node then stops
+accepting envelopes, orders the pending envelopes, and transfers leadership. A second SIGTERM stops the node
+immediately. SIGUSR1 logs a report on its threads and channels.
 
 Examples:
   FABRIC_CFG_PATH=/etc/my-node orderer start
-  ORDERER_GENERAL_LISTENPORT=7050 orderer start        set any key of orderer.yaml like this
-  FABRIC_LOGGING_SPEC=debug orderer start              log more
+  ORDERER_GENERAL_LISTENPORT=7050 orderer start        override a key of orderer.yaml
+  FABRIC_LOGGING_SPEC=debug orderer start              enable debug logging
 
-The node is ready when the log says `Beginning to serve requests`. No orderer.yaml yet? orderer quickstart creates
-one.
+The node is ready when it logs `Beginning to serve requests`. To generate an orderer.yaml, run orderer quickstart.
 
-Exit status: 0 after SIGTERM; 1 invalid command line or settings, or a listener cannot start; 2 wrong identity, data
+Exit status: 0 after SIGTERM; 1 invalid command line or settings, or a listener cannot start; 2 invalid identity, data
 folder, logging spec or logging format; 143 after a second SIGTERM.";
 
 const TEACHING_CONFIG: &str = "\
 Examples:
-  orderer config check                            check the file that a start would use
+  orderer config check                            check the file that orderer start would use
   FABRIC_CFG_PATH=/etc/my-node orderer config check --json";
 
 const TEACHING_VERSION: &str = "\
@@ -97,7 +96,7 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a node (also when no command is given)
+    /// Run a node (the default command)
     #[command(after_help = TEACHING_START)]
     Start(Start),
     /// Check the configuration
@@ -105,20 +104,20 @@ enum Command {
     Config(config_check::Command),
     /// Diagnose this node and suggest fixes
     Doctor(doctor::Arguments),
-    /// Print version, commit and platform
+    /// Print the version, commit and platform
     #[command(after_help = TEACHING_VERSION)]
     Version {
-        /// Print one JSON object, for programs
+        /// Print the output as a single JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Start a whole network on this machine, to try things with
+    /// Start a complete local network for testing
     Quickstart(quickstart::Arguments),
     Ledger(ledger::Arguments),
     /// Print a completion script for a shell
     #[command(after_help = TEACHING_COMPLETIONS)]
     Completions {
-        /// Which shell
+        /// The shell to generate completions for
         shell: cli::Shell,
     },
     /// Write a man page for each command
@@ -131,13 +130,13 @@ enum Command {
 
 #[derive(Debug, Default, clap::Args)]
 struct Start {
-    /// Stop when standard input ends: for a node that must not outlive the process that started it
+    /// Stop when standard input is closed, so that the node does not outlive its parent process
     #[arg(long, hide = true)]
     until_stdin_ends: bool,
 }
 
-/// Runs the program with the arguments of this process. One with a consensus type of its own
-/// [registers](consensus::register_consenter) it before.
+/// Runs the orderer with the arguments of this process. A binary with a custom consensus type must
+/// [register](consensus::register_consenter) it first.
 pub fn run() -> ExitCode {
     let line = match convention::parse::<CommandLine>(USAGE) {
         Ok(line) => line,
@@ -162,10 +161,10 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
         Command::Config(command) => return Ok(config_check::run(&command, environment)),
         Command::Doctor(arguments) => return Ok(doctor::run(&arguments, environment)),
         Command::Quickstart(_) if environment.contains_key(config::FILE_FLAG) => {
-            return Err(
-                Failure::new("quickstart creates its own settings, so it takes no --config")
-                    .hint("choose its folder with --dir"),
-            );
+            return Err(Failure::new(
+                "quickstart does not accept --config, because it generates its own settings",
+            )
+            .hint("use --dir to choose the quickstart folder"));
         }
         Command::Quickstart(arguments) => return Ok(quickstart::run(&arguments)),
         Command::Ledger(arguments) => return ledger::run(&arguments),
@@ -180,14 +179,14 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
         Command::ManPages { folder } => {
             cli::manual::write_pages(convention::command::<CommandLine>(), &folder).map_err(|error| {
                 let message = format!("cannot write to the folder {}: {error}", folder.display());
-                Failure::new(message).hint("choose a folder that you may write to")
+                Failure::new(message).hint("choose a writable folder")
             })?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Starts logging first, so that the log has everything after it.
+/// Initialises logging first, so that all later steps are logged.
 fn start(environment: &Environment) -> Result<ExitCode, Failure> {
     let logging =
         logging::init(environment, LOGGERS).map_err(|error| Failure::new(error).with_status(NODE_FAILURE))?;
@@ -242,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_teaches_by_example() {
+    fn every_command_has_examples_in_its_help() {
         cli::manual::check_help(&convention::command::<CommandLine>());
     }
 

@@ -1,5 +1,5 @@
-//! Counts the fields of a serialized message before it is decoded. A field of two bytes can take hundreds in memory, so a limit
-//! on the size of a message does not limit its cost.
+//! Counts the fields of a serialized message before it is decoded. A two-byte field can occupy hundreds of bytes in
+//! memory, so limiting the size of a message does not limit the cost of decoding it.
 //!
 //! An *element* is a length-delimited field: a message, a map entry, a string or a byte string. Counting needs no schema, so it
 //! also covers messages that are nested in byte strings. `docs/operating/limits.md` lists all limits.
@@ -8,9 +8,10 @@ use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost::{DecodeError, Message};
 
-/// A list may have this many elements, whatever its size.
+/// The number of elements that a list may always have, regardless of its size.
 pub const LIST_ELEMENTS_FLOOR: usize = 250_000;
-/// Longer lists need this many bytes for each element. Envelopes and signatures are all larger, so valid blocks always pass.
+/// Minimum size per element for lists above the floor. Envelopes and signatures are all larger, so valid blocks always
+/// pass.
 const ELEMENT_BYTES_MIN: usize = 16;
 
 /// An input is larger than its limit.
@@ -18,7 +19,7 @@ const ELEMENT_BYTES_MIN: usize = 16;
 #[error("exceeds the limit of {limit} {unit}")]
 pub struct LimitError {
     pub limit: usize,
-    /// What was counted, in the plural.
+    /// The unit that was counted, as a plural noun.
     pub unit: &'static str,
 }
 
@@ -48,7 +49,7 @@ pub struct Field<'a> {
     pub content: Option<&'a [u8]>,
 }
 
-/// Iterates over the fields of `message`. An error is the last item.
+/// Iterates over the fields of `message`. Iteration stops after the first error.
 pub fn fields(message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
     fields_with_maps(message, &[])
 }
@@ -116,7 +117,7 @@ pub fn check_elements(message: &[u8], levels: usize, limit: usize) -> Result<(),
     Ok(())
 }
 
-/// The most elements that a list of `bytes` bytes may have.
+/// Returns the maximum number of elements for a list of `bytes` bytes.
 pub fn list_limit(bytes: usize) -> usize {
     LIST_ELEMENTS_FLOOR.max(bytes / ELEMENT_BYTES_MIN)
 }
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_count_behind_groups_and_before_malformed_bytes() {
+    fn elements_after_groups_and_before_malformed_bytes_are_counted() {
         let message = [
             &[0x1b, 0x1c][..],
             &[0x0a, 0x04, 0x0a, 0x00, 0x0a, 0x00],

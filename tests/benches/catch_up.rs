@@ -1,11 +1,11 @@
-//! How fast a node catches up from one and from three others: `cargo bench -p tests --bench catch_up`.
+//! Measures how fast a node catches up from one and from three sources: `cargo bench -p tests --bench catch_up`.
 //!
-//! Three nodes with the same ledger serve Deliver over TLS in this process; a fourth pulls all of it into a ledger of
-//! its own on the same disk: every block verified, every group of blocks synced. All of them share the machine's
-//! cores, so more sources help only as far as one source is what limits. Runs are made in turns; each is told, and the
-//! median. Nothing is asserted.
+//! Three nodes with the same ledger serve Deliver over TLS in this process. A fourth pulls the whole chain into its own
+//! ledger on the same disk, verifying every block and syncing every group of blocks. All nodes share the machine's
+//! CPUs, so more sources help only if a single source is the bottleneck. The configurations alternate, and each run and
+//! the median are printed. Nothing is asserted.
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
 //! | `ORDAIN_BENCH_BLOCKS` | 10000 | blocks to fetch |
 //! | `ORDAIN_BENCH_BLOCK_KIB` | 100 | size of a block, of signed envelopes with 700 bytes of payload each |
@@ -38,7 +38,8 @@ use tests::fixture::{chain, cpu, ports};
 
 const SOURCES: usize = 3;
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no gigabytes written.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped
+/// because it writes gigabytes of data.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
@@ -46,7 +47,7 @@ fn main() {
     let blocks = number("ORDAIN_BENCH_BLOCKS", 10_000);
     let kib = number("ORDAIN_BENCH_BLOCK_KIB", 100);
     let rounds = number("ORDAIN_BENCH_ROUNDS", 3);
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     runtime.block_on(async {
         for key in [KeyType::Ed25519, KeyType::P256] {
             let world = World::start(key, blocks, kib).await;
@@ -94,7 +95,7 @@ impl World {
         let first = folder.join("source-0");
         let bytes = chain::write(&network, &first, blocks, &envelopes(&network, kib));
         let [msp, tls] = network.node_folders();
-        let authority = fs::read(tls.join("ca.crt")).expect("the authority");
+        let authority = fs::read(tls.join("ca.crt")).expect("the CA should be readable");
         let authority = pem::parse(authority).expect("a certificate").into_contents();
         let (mut nodes, mut endpoints) = (Vec::new(), Vec::new());
         for source in 0..SOURCES {
@@ -105,7 +106,9 @@ impl World {
             let port = ports::free();
             let config = source_config(&msp, &tls, &data, port);
             nodes.push(Node::start(&config, Arc::default()).await.expect("a source"));
-            let address: Address = format!("127.0.0.1:{port}").parse().expect("an address");
+            let address: Address = format!("127.0.0.1:{port}")
+                .parse()
+                .expect("the address should be valid");
             endpoints.push(Endpoint {
                 address,
                 authorities: vec![Bytes::from(authority.clone())],
@@ -121,7 +124,7 @@ impl World {
         }
     }
 
-    /// Fetches the whole chain into an empty ledger; megabytes in a second.
+    /// Fetches the whole chain into an empty ledger and returns the rate in MB/s.
     async fn fetch(&self, round: usize, sources: usize) -> f64 {
         let data = self.folder.join(format!("fetched-{round}-{sources}"));
         let factory = LedgerFactory::open(LedgerOptions::at(&data)).expect("a data folder");
@@ -149,7 +152,7 @@ impl World {
         let rate = self.megabytes / began.elapsed().as_secs_f64();
         assert_eq!(ledger.reader().height(), self.height);
         drop(ledger);
-        fs::remove_dir_all(&data).expect("the folder goes");
+        fs::remove_dir_all(&data).expect("the folder should be removable");
         rate
     }
 
@@ -160,12 +163,15 @@ impl World {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "megabytes are told without fractions")]
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "megabytes are reported without fractions"
+)]
 fn megabytes(bytes: usize) -> f64 {
     bytes as f64 / 1e6
 }
 
-/// Envelopes of a block of this size.
+/// Builds the envelopes for a block of this size.
 fn envelopes(network: &Network, kib: usize) -> Vec<Bytes> {
     let signer = network.signer();
     let payload = || Bytes::from((0..700).map(|_| rand::random()).collect::<Vec<u8>>());
@@ -174,11 +180,11 @@ fn envelopes(network: &Network, kib: usize) -> Vec<Bytes> {
     (0..count).map(|_| signer.transaction(payload()).bytes).collect()
 }
 
-/// The same files once more: nothing is appended to them.
+/// Hard-links the segment files, which is safe because nothing is appended to them.
 fn link_segments(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for entry in fs::read_dir(from).expect("a folder") {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("the folder entry should be readable").path();
         let name = to.join(path.file_name().expect("a name"));
         if path.is_dir() {
             link_segments(&path, &name);
@@ -204,8 +210,8 @@ Admin: {{ListenAddress: 127.0.0.1:0}}
     ))
 }
 
-/// A node without a listener for clients, so that it does not take the sources, whose certificate it borrows, for
-/// itself.
+/// Configures a node without a client listener, so that it does not mistake the sources, whose certificate it shares,
+/// for itself.
 fn puller_config(msp: &Path, tls: &Path, data: &Path) -> Config {
     let (msp, tls, data) = (msp.display(), tls.display(), data.display());
     parse(&format!(

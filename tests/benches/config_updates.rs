@@ -1,12 +1,12 @@
-//! What config updates cost a channel under load: `cargo bench -p tests --bench config_updates`.
+//! Measures the cost of config updates on a channel under load: `cargo bench -p tests --bench config_updates`.
 //!
-//! Runs come in pairs, one without updates and one with an update every second, in turns. What is looked at is the
-//! ratio within a pair: whatever else the machine does, it does to both. Nothing is asserted about it.
+//! Runs alternate in pairs, one without updates and one with an update every second. The result is the ratio within a
+//! pair, because background load affects both runs alike. Nothing is asserted.
 //!
-//! | variable | default | says |
+//! | variable | default | meaning |
 //! |---|---|---|
-//! | `ORDAIN_BENCH_PAIRS` | 10 | how many pairs |
-//! | `ORDAIN_BENCH_ENVELOPES` | 250000 | envelopes of 1 KiB in each run; it should last some seconds |
+//! | `ORDAIN_BENCH_PAIRS` | 10 | number of pairs |
+//! | `ORDAIN_BENCH_ENVELOPES` | 250000 | envelopes of 1 KiB per run; a run should last several seconds |
 //! | `ORDAIN_ORDERER` | built by cargo | the node's binary |
 
 use std::sync::Arc;
@@ -33,20 +33,21 @@ use tokio::time::Instant;
 
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 const BLOCK_ENVELOPES: u32 = 500;
-/// Short, as an update leaves a last block that is not full, which waits for so long.
+/// The batch timeout is short, because an update leaves a partial last block that waits for this timeout.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// How often the end of signing is looked for.
+/// Polling interval for the end of signing.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// `cargo bench` says `--bench`; whoever builds all targets and runs them wants no minutes of load.
+/// `cargo bench` passes `--bench`. Without that flag, as under `cargo test --all-targets`, the benchmark is skipped
+/// because it takes minutes.
 fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
     let pairs = number("ORDAIN_BENCH_PAIRS", 10);
     let envelopes = number("ORDAIN_BENCH_ENVELOPES", 250_000);
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     println!(
         "{pairs} pairs of {envelopes} envelopes; {BLOCK_ENVELOPES} a block, Ed25519, TLS, level accepted"
     );
@@ -60,7 +61,7 @@ fn main() {
     }
 }
 
-/// One pair on a node of its own; every other one begins with the updates.
+/// Measures one pair on a new node. Every other pair starts with the run that has updates.
 async fn measure(pair: usize, envelopes: usize) -> f64 {
     let mut network = Network::new(&NetworkSpec {
         batch: BatchSpec {
@@ -89,7 +90,7 @@ async fn measure(pair: usize, envelopes: usize) -> f64 {
     ratio
 }
 
-/// Envelopes a second, from the first sent to the last delivered.
+/// Returns the envelopes per second, from the first submission to the last delivery.
 async fn run(network: &Network, envelopes: usize, progress: &Arc<Progress>) -> f64 {
     let spec = LoadSpec {
         envelopes,
@@ -98,7 +99,7 @@ async fn run(network: &Network, envelopes: usize, progress: &Arc<Progress>) -> f
         ..LoadSpec::new(vec![network.target()], vec![network.signer()])
     };
     let report = load::run(&spec, progress).await;
-    let report = report.expect("a load that runs");
+    let report = report.expect("the load should run");
     assert!(report.ok, "{report}");
     report.throughput
 }
@@ -107,7 +108,7 @@ async fn run_with_updates(network: &Network, envelopes: usize) -> (f64, u32) {
     let mut updates = 0;
     let progress = Arc::new(Progress::default());
     let sending = async {
-        // What is signed beforehand is not measured.
+        // The initial signing is not measured.
         while progress.signed.load(Ordering::Relaxed) < envelopes as u64 {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -120,7 +121,8 @@ async fn run_with_updates(network: &Network, envelopes: usize) -> (f64, u32) {
     (throughput, updates)
 }
 
-/// The configs are computed here as well, so that no block has to be read for the next update.
+/// Submits config updates continuously. Also computes the resulting configs locally, so that the next update does not
+/// have to read a block.
 async fn update_for_ever(network: &Network, updates: &mut u32) {
     let connection = network.connect().await;
     let admin = Arc::new(network.orderer_admin());
@@ -145,7 +147,7 @@ async fn update_for_ever(network: &Network, updates: &mut u32) {
     }
 }
 
-/// A signed update that sets the batch timeout, to another value each time.
+/// Builds a signed update that sets the batch timeout to a new value.
 fn next_update(bundle: &Bundle, admin: &SigningIdentity) -> Bytes {
     let config = bundle.config();
     let mut updated = config.clone();

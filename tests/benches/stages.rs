@@ -1,7 +1,7 @@
-//! What each stage of an envelope's path costs, on one thread: `cargo bench -p tests --bench stages`.
+//! Measures the cost of each stage of an envelope's path, on one thread: `cargo bench -p tests --bench stages`.
 //!
-//! Processor time of this thread, in nanoseconds for each envelope of 1 KiB, the best of some rounds, beside the
-//! budget of `docs/architecture.md`. Only the sync waits for something else; its time is that of the clock.
+//! Prints this thread's CPU time in nanoseconds per 1 KiB envelope, as the best of several rounds, next to the budget
+//! from `docs/architecture.md`. Only the sync waits for I/O, so it is measured in wall-clock time.
 
 use std::hint::black_box;
 use std::path::Path;
@@ -35,7 +35,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 
 const PAYLOAD_BYTES: usize = 1024;
 const BLOCK_ENVELOPES: usize = 500;
-/// What one batch of a stream holds, at most.
+/// Maximum number of envelopes in one batch of a stream.
 const BATCH: usize = 128;
 const ROUNDS: usize = 30;
 
@@ -65,8 +65,8 @@ fn network(key: KeyType) -> Network {
     })
 }
 
-/// Times `run` over and over, each time with a fresh value of `prepare`, and prints the best time for each of
-/// `count` envelopes. `row` is the stage's row in the budget.
+/// Times `run` repeatedly, each time with a fresh value from `prepare`, and prints the best time divided by `count`
+/// envelopes. `row` is the stage's row in the budget.
 fn stage<T, R>(
     name: &str,
     row: Option<&str>,
@@ -92,10 +92,10 @@ fn print_row(name: &str, row: Option<&str>, count: usize, time: Duration) {
     println!("{name:<44} {nanos:>9}   {}", row.map(budget).unwrap_or_default());
 }
 
-/// Processor time of this thread.
+/// Returns the CPU time of this thread.
 fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::try_from(time).expect("clocks run forward")
+    Duration::try_from(time).expect("the CPU time should not be negative")
 }
 
 /// The cost that the architecture's table states for a stage.
@@ -134,7 +134,11 @@ fn open(entries: &[Bytes]) -> Vec<Opened> {
 
 fn prepare(rules: &Arc<Rules>, opened: Vec<Opened>) -> Vec<UnverifiedEnvelope> {
     let now = SystemTime::now();
-    let prepare = |opened| rules.prepare(opened, now).expect("it passes");
+    let prepare = |opened| {
+        rules
+            .prepare(opened, now)
+            .expect("the envelope should pass validation")
+    };
     opened.into_iter().map(prepare).collect()
 }
 
@@ -193,9 +197,9 @@ fn signature_stages(key: KeyType) {
     check_stage(&network, key, &entries);
 }
 
-/// All that the node does for a batch of one stream, before it is ordered.
+/// Measures all the work that the node does on a stream's batch before ordering it.
 fn check_stage(network: &Network, key: KeyType, entries: &[Bytes]) {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     runtime.block_on(async {
         let reports = Reports::below(&network.data_folder());
         let node = NodeContext::standalone(
@@ -268,7 +272,7 @@ fn ordering_stages(network: &Network) {
     );
 }
 
-/// One block's way through a core.
+/// Passes one block's envelopes through a core.
 fn order(limits: BatchConfig, batch: Vec<Envelope>) -> Vec<Action> {
     let mut core = SoloCore::new(Height(1), ConfigSeq(0), limits);
     let mut actions = Vec::new();
@@ -302,18 +306,19 @@ impl Revalidate for Unchanged {
     }
 }
 
-/// Real blocks on the disk that holds temporary folders.
+/// Measures the block stages on the disk that holds temporary folders.
 fn block_stages(network: &Network) {
     let entries = envelopes(network, BLOCK_ENVELOPES);
-    let folder = tempfile::TempDir::with_prefix("ordain-stages-").expect("a temporary folder");
+    let folder =
+        tempfile::TempDir::with_prefix("ordain-stages-").expect("a temporary folder should be created");
     let ledgers = LedgerFactory::open(LedgerOptions::at(folder.path())).expect("a data folder");
     let mut store = ledgers.open_channel(network.channel()).expect("a channel");
     let mut chain = Chain::new(&entries);
     let (mut append, mut sync_cpu, mut sync) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let sealed = chain.next();
-        append.push(timed(|| store.append(&sealed).expect("a block that follows")).0);
-        let (cpu, clock) = timed(|| store.sync().expect("a disk that works"));
+        append.push(timed(|| store.append(&sealed).expect("the block should follow the tip")).0);
+        let (cpu, clock) = timed(|| store.sync().expect("disk I/O should succeed"));
         sync_cpu.push(cpu);
         sync.push(clock);
     }
@@ -337,7 +342,12 @@ fn block_stages(network: &Network) {
 
 fn deliver_stages(store: &BlockStore, entries: &[Bytes]) {
     let reader = store.reader();
-    let read = |number| reader.get(number).expect("a disk that works").expect("a block");
+    let read = |number| {
+        reader
+            .get(number)
+            .expect("disk I/O should succeed")
+            .expect("a block")
+    };
     stage(
         "ledger: read, not cached",
         None,
@@ -363,14 +373,14 @@ fn deliver_stages(store: &BlockStore, entries: &[Bytes]) {
     );
 }
 
-/// Processor time and clock time of `run`.
+/// Returns the CPU time and the wall-clock time of `run`.
 fn timed<R>(run: impl FnOnce() -> R) -> (Duration, Duration) {
     let (began, clock) = (thread_time(), Instant::now());
     black_box(run());
     (thread_time().saturating_sub(began), clock.elapsed())
 }
 
-/// Makes blocks that follow one another.
+/// Generates consecutive blocks.
 struct Chain<'a> {
     entries: &'a [Bytes],
     last: Option<SealedBlock>,

@@ -1,13 +1,13 @@
 //! The file with the account's key: the seed as 64 hexadecimal digits. Anyone who can read it can spend the money.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use services::AccountKey;
 
-/// Only the owner can read and write it.
+/// File mode that allows only the owner to read and write the key file.
 const MODE: u32 = 0o600;
 const FOLDER_MODE: u32 = 0o700;
 /// Mode bits that let others read the file.
@@ -15,9 +15,9 @@ const OTHERS_READ: u32 = 0o044;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeyFileError {
-    #[error("{} does not exist; `ordain-agent account` creates the account's key", .0.display())]
+    #[error("{} does not exist; run `ordain-agent account` to create the account key", .0.display())]
     Missing(PathBuf),
-    #[error("{} holds no account key, which is one line of 64 hexadecimal digits", .0.display())]
+    #[error("{} does not contain an account key: expected one line of 64 hexadecimal digits", .0.display())]
     Malformed(PathBuf),
     #[error("{}: {source}", path.display())]
     Io {
@@ -57,23 +57,13 @@ pub(crate) fn create(path: &Path) -> Result<AccountKey, KeyFileError> {
     let written = options.open(path).and_then(|mut file| {
         writeln!(file, "{}", hex::encode(key.seed()))?;
         file.sync_all()?;
-        sync_folders(path)
+        // Sync the parent folders too: they may be new, and the account may receive money immediately.
+        path.ancestors()
+            .take(2)
+            .try_for_each(sdk::atomic_file::sync_parent)
     });
     written.map_err(io_error(path))?;
     Ok(key)
-}
-
-/// Makes a new file survive a power cut, with its folder, which may be new too: money may come to the account at once.
-fn sync_folders(path: &Path) -> io::Result<()> {
-    for folder in path.ancestors().skip(1).take(2) {
-        let is_here = folder.as_os_str().is_empty();
-        match File::open(if is_here { Path::new(".") } else { folder }) {
-            // Not readable, so it was there before: its own entry needs no sync.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(()),
-            opened => opened?.sync_all()?,
-        }
-    }
-    Ok(())
 }
 
 /// Creates a folder that others cannot read. An existing one stays unchanged.
@@ -84,7 +74,7 @@ pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
         .create(folder)
 }
 
-/// Whether others than its owner can read it.
+/// Returns whether users other than the owner can read the file.
 pub(crate) fn is_open(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|file| file.permissions().mode() & OTHERS_READ != 0)
 }
@@ -94,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_written_once_and_for_its_owner() {
+    fn key_file_is_created_once_with_owner_only_access() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("agent/account.key");
         assert!(matches!(read(&path), Err(KeyFileError::Missing(_))));
@@ -108,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_no_key() {
+    fn malformed_key_file_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("account.key");
         for text in ["", "00", "not a key"] {

@@ -28,11 +28,11 @@ use state::wire::settlement::{
     AdjudicatorEvent, PaymentChannel, Register, SettlementMessage, settlement_message,
 };
 
-/// Events read at a time.
+/// Maximum number of events read per batch.
 const EVENTS_MAX: usize = 1000;
-/// Length of the queue to the arbitrator, and how many closes it handles at a time.
+/// Capacity of the arbitrator's queue, and the maximum number of concurrent closes.
 const CLOSING_MAX: usize = 64;
-/// Before the state is read again after an error.
+/// Delay before retrying a failed state read.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A payment channel to close, and the caller that waits for it.
@@ -56,8 +56,9 @@ impl Default for Closer {
 }
 
 impl Payments {
-    /// Closes a payment channel unilaterally with the newest state. Returns when the dispute is in a block; the money
-    /// is paid after the dispute window. A payment channel that is not in a block yet is closed once it is.
+    /// Closes a payment channel unilaterally with the latest state. Returns when the dispute is in a block; the funds
+    /// are paid out after the dispute window. If the opening is not in a block yet, the close request is submitted
+    /// after the opening.
     pub async fn close(&self, id: &Id) -> Result<(), PaymentError> {
         let handle = self.handle(id)?;
         if handle.family.borrow().is_unchecked {
@@ -66,7 +67,7 @@ impl Payments {
         // Pending payments no longer wait for a guard.
         handle.closing.cancel();
         self.ask_to_close(id).await?;
-        // The state may be outdated before that.
+        // The replica may be stale until it is ready.
         self.ready().await;
         self.wait_until(id, |channel| {
             channel.is_none_or(|channel| channel.dispute.is_some())
@@ -74,7 +75,7 @@ impl Payments {
         .await
     }
 
-    /// Returns when the arbitrator has stored that it closes the payment channel.
+    /// Returns once the arbitrator has stored its decision to close the payment channel.
     pub(super) async fn ask_to_close(&self, id: &Id) -> Result<(), PaymentError> {
         let (answer, answered) = oneshot::channel();
         let sent = self.0.closer.wanted.send((id.clone(), answer)).await;
@@ -82,7 +83,8 @@ impl Payments {
         answered.await.map_err(|_| PaymentError::Stopping)?
     }
 
-    /// Passes swap channels, and payment channels to close, to the arbitrator. To be called once. A close that fails does not delay others.
+    /// Passes swap channels and close requests to the arbitrator. Must be called once. A failing close does not delay
+    /// others.
     pub async fn serve_closes(self, arbitrator: ChainArbitrator) {
         let Some(mut wanted) = self.0.closer.inbox.lock().take() else {
             return;
@@ -94,9 +96,9 @@ impl Payments {
             async move {
                 let closed = match arbitrator.force_close_contract(id.clone()).await {
                     Ok(()) | Err(ArbError::AlreadyClosed) => Ok(()),
-                    Err(error) => Err(told(error, &id)),
+                    Err(error) => Err(to_payment_error(error, &id)),
                 };
-                let _ = answer.send(closed); // who does not wait any more does not care
+                let _ = answer.send(closed); // the caller may have stopped waiting
             }
         });
         closing.await;
@@ -106,20 +108,20 @@ impl Payments {
     /// restart.
     pub(super) fn close_soon(&self, id: Id) {
         let payments = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             if let Err(error) = payments.ask_to_close(&id).await {
-                tracing::warn!("payment channel {} is not closed: {error}", hex::encode(&id));
+                tracing::warn!("cannot close payment channel {}: {error}", hex::encode(&id));
             }
         });
     }
 
     /// Submits the final state, which both members have signed.
-    pub(super) fn show_final(&self, id: Id, record: Record) {
+    pub(super) fn submit_final_state(&self, id: Id, record: Record) {
         let payments = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             if let Err(error) = payments.register(&id, &record).await {
                 tracing::warn!(
-                    "payment channel {} is not paid out yet: {error}",
+                    "cannot submit the final state of payment channel {}: {error}",
                     hex::encode(&id)
                 );
             }
@@ -153,29 +155,30 @@ impl Payments {
         self.wait_until(id, |channel| channel.is_none()).await
     }
 
-    /// Waits until the payment channel on the ordering channel satisfies `is_so`; it is given None if there is none.
+    /// Waits until the payment channel's entry on the ordering channel satisfies `condition`, which receives `None` if
+    /// there is no entry.
     async fn wait_until(
         &self,
         id: &Id,
-        is_so: impl Fn(Option<PaymentChannel>) -> bool,
+        condition: impl Fn(Option<PaymentChannel>) -> bool,
     ) -> Result<(), PaymentError> {
         let mut position = self.0.replica.position();
         loop {
             position.mark_unchanged();
-            if is_so(self.in_state(id)?) {
+            if condition(self.in_state(id)?) {
                 return Ok(());
             }
             position.changed().await.map_err(|_| PaymentError::Stopping)?;
         }
     }
 
-    /// Forwards events of the ordering channel to the payment channels, from number `next` on. After a read error it
-    /// tries the same events again.
+    /// Forwards ordering channel events to the payment channels, starting at number `next`. Retries the same events
+    /// after a read error.
     pub(super) async fn follow(self, mut next: u64) {
         let mut position = self.0.replica.position();
         let mut beat = 0;
         loop {
-            match self.tell_events(&mut next).await {
+            match self.dispatch_events(&mut next).await {
                 Ok(true) => {} // there may be more
                 Ok(false) => {
                     let now = position.borrow().beat;
@@ -191,24 +194,24 @@ impl Payments {
         }
     }
 
-    /// Forwards events from number `next` on. False if there are none.
-    async fn tell_events(&self, next: &mut u64) -> Result<bool, StoreError> {
+    /// Forwards events starting at number `next`. Returns false if there are none.
+    async fn dispatch_events(&self, next: &mut u64) -> Result<bool, StoreError> {
         let events = self.0.replica.events(*next, EVENTS_MAX)?;
         for (number, event) in &events {
             if event.module == settlement::NAME
                 && event.kind == "AdjudicatorEvent"
                 && let Ok(event) = AdjudicatorEvent::decode(event.data.clone())
             {
-                self.happened(event).await?;
+                self.handle_event(event).await?;
             }
             *next = number + 1;
         }
         Ok(!events.is_empty())
     }
 
-    /// Forgets offered payment channels whose time to open has passed.
+    /// Removes offered payment channels whose opening deadline has passed.
     pub(super) async fn forget_unopened(&self, beat: u64) {
-        // Events report the end of one that is open, so it costs no read here.
+        // Skip open payment channels to avoid reading the state. An event reports when an open channel is closed.
         let is_late = |handle: &ChannelHandle| {
             !handle.is_open.load(Ordering::Relaxed) && handle.family.borrow().params.open_until < beat
         };
@@ -219,21 +222,21 @@ impl Payments {
         };
         for id in late {
             if matches!(self.in_state(&id), Ok(None)) {
-                self.tell(&id, Command::Gone).await;
+                self.send_command(&id, Command::Gone).await;
             }
         }
     }
 
-    async fn happened(&self, event: AdjudicatorEvent) -> Result<(), StoreError> {
+    async fn handle_event(&self, event: AdjudicatorEvent) -> Result<(), StoreError> {
         let id = event.family;
         match event.kind {
             Some(Kind::Opened(opened)) => {
-                self.take_up(opened.params.unwrap_or_default()).await?;
-                self.tell(&id, Command::Opened).await;
+                self.adopt_opened(opened.params.unwrap_or_default()).await?;
+                self.send_command(&id, Command::Opened).await;
             }
             Some(Kind::Registered(_) | Kind::Progressed(_)) => self.stop(&id).await,
             Some(Kind::Concluded(_) | Kind::LockDecided(_)) if self.in_state(&id)?.is_none() => {
-                self.tell(&id, Command::Gone).await;
+                self.send_command(&id, Command::Gone).await;
             }
             _ => {}
         }
@@ -245,10 +248,10 @@ impl Payments {
             handle.closing.cancel();
         }
         let (done, _) = oneshot::channel();
-        self.tell(id, Command::Stop(done)).await;
+        self.send_command(id, Command::Stop(done)).await;
     }
 
-    pub(super) async fn tell(&self, id: &Id, command: Command) {
+    pub(super) async fn send_command(&self, id: &Id, command: Command) {
         let handle = self.0.handles.lock().get(id).cloned();
         if let Some(handle) = handle {
             let _ = handle.commands.send(command).await;
@@ -257,11 +260,11 @@ impl Payments {
 }
 
 pub(super) async fn wait_for_state(error: &StoreError) {
-    tracing::warn!("payment channels wait until the copy of the ordering channel can be read: {error}");
+    tracing::warn!("payment channels are paused until the ordering channel replica is readable: {error}");
     sleep(PAUSE).await;
 }
 
-fn told(error: ArbError, id: &Id) -> PaymentError {
+fn to_payment_error(error: ArbError, id: &Id) -> PaymentError {
     match error {
         ArbError::Payment(error) => error,
         ArbError::Store(error) | ArbError::Log(LogError::Store(error)) => PaymentError::Store(error),

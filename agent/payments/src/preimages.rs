@@ -1,4 +1,4 @@
-//! Known preimages of hash locks. Each can claim all incoming locks with its hash.
+//! Known preimages of hash locks. A preimage can claim every incoming lock with its hash.
 //!
 //! A preimage is stored before it is used, and [`payments`](crate) decides when it is removed.
 
@@ -10,16 +10,17 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
 use state::fold::state::after_prefix;
-use state::fold::{Source as _, Writes, key};
+use state::fold::{Writes, key};
 use state::store::{Store, StoreError};
 
 const RECORDS: &[u8] = b"preimage/";
-/// Preimages of the member's own payments. They claim no money, so they are never held in memory.
+/// Preimages of the member's own payments. They cannot claim funds, so they are never cached in memory.
 const RECEIPTS: &[u8] = b"receipt/";
-/// Preimages in memory, which a failing disk cannot hide. Further ones are read from the store.
-const CACHED_MAX: usize = if cfg!(test) { 64 } else { 100_000 };
+/// Maximum number of preimages cached in memory, where they stay available if the disk fails. Others are read from the
+/// store.
+const CACHED_MAX: usize = 100_000;
 
-/// The secret behind a hash lock.
+/// The secret that unlocks a hash lock.
 pub type Preimage = [u8; 32];
 /// SHA-256 of a [`Preimage`].
 pub type Hash = [u8; 32];
@@ -31,17 +32,18 @@ pub struct Preimages(Arc<Shared>);
 struct Shared {
     store: Store,
     known: Mutex<Cache>,
-    /// How many were added since the start.
+    /// Number of preimages added since startup.
     learnt: watch::Sender<usize>,
 }
 
-/// The preimages that were learnt or read last.
+/// The most recently learnt or read preimages.
 #[derive(Default)]
 struct Cache {
+    capacity: usize,
     preimages: BTreeMap<Hash, Preimage>,
     /// Oldest first.
     order: VecDeque<Hash>,
-    /// The store may have more.
+    /// The store may contain preimages that are not cached.
     is_partial: bool,
 }
 
@@ -49,7 +51,7 @@ impl Cache {
     fn insert(&mut self, hash: Hash, preimage: Preimage) {
         self.preimages.insert(hash, preimage);
         self.order.push_back(hash);
-        if self.order.len() > CACHED_MAX
+        if self.order.len() > self.capacity
             && let Some(oldest) = self.order.pop_front()
         {
             self.is_partial |= self.preimages.remove(&oldest).is_some();
@@ -64,11 +66,15 @@ pub fn hash(preimage: &Preimage) -> Hash {
 
 impl Preimages {
     pub fn open(store: Store) -> Result<Self, StoreError> {
-        let records = store.view()?.scan(RECORDS, &after_prefix(RECORDS), CACHED_MAX);
-        let records = records.map_err(|error| store.error(error.to_string()))?;
+        Self::with_capacity(store, CACHED_MAX)
+    }
+
+    fn with_capacity(store: Store, capacity: usize) -> Result<Self, StoreError> {
+        let records = store.scan(RECORDS, &after_prefix(RECORDS), capacity)?;
         let preimages = records.iter().filter_map(|(_, value)| value[..].try_into().ok());
         let mut known = Cache {
-            is_partial: records.len() == CACHED_MAX,
+            capacity,
+            is_partial: records.len() == capacity,
             ..Cache::default()
         };
         preimages.for_each(|preimage| known.insert(hash(&preimage), preimage));
@@ -84,7 +90,7 @@ impl Preimages {
         self.learn_with(preimage, Writes::new()).await
     }
 
-    /// Stores a preimage and other records in one write. Nothing is written if it is known already.
+    /// Stores a preimage and other records in one write. Writes nothing if the preimage is already known.
     pub(crate) async fn learn_with(&self, preimage: Preimage, mut writes: Writes) -> Result<(), StoreError> {
         let hash = hash(&preimage);
         if self.get(&hash).is_some() {
@@ -97,7 +103,7 @@ impl Preimages {
         Ok(())
     }
 
-    /// Stores a receipt and other records in one write. Nothing is written if it is known already.
+    /// Stores a receipt and other records in one write. Writes nothing if the preimage is already known.
     pub(crate) async fn store_receipt(
         &self,
         preimage: Preimage,
@@ -113,11 +119,10 @@ impl Preimages {
         Ok(())
     }
 
-    /// At most `max` stored preimages that are not marked as receipts, by their hashes from `after` on, exclusive.
+    /// Returns up to `max` stored preimages that are not receipts, in hash order, starting after `after`.
     pub(crate) fn list(&self, after: Option<Hash>, max: usize) -> Result<Vec<Preimage>, StoreError> {
         let from = after.map_or_else(|| RECORDS.to_vec(), |hash| key(&[RECORDS, &hash, &[0]]));
-        let records = self.0.store.view()?.scan(&from, &after_prefix(RECORDS), max);
-        let records = records.map_err(|error| self.0.store.error(error.to_string()))?;
+        let records = self.0.store.scan(&from, &after_prefix(RECORDS), max)?;
         Ok(records
             .into_iter()
             .filter_map(|(_, value)| value.try_into().ok())
@@ -137,8 +142,8 @@ impl Preimages {
         self.remove(&hashes, writes).await
     }
 
-    /// Removes the preimages of these hashes, and writes other records, in one write. They stay known until that is
-    /// durable, so no hash is used again before.
+    /// Removes the preimages of these hashes and applies `writes` atomically. The preimages stay known until the write
+    /// is durable, so their hashes cannot be reused earlier.
     pub async fn forget(&self, hashes: &[Hash], mut writes: Writes) -> Result<(), StoreError> {
         writes.extend(hashes.iter().map(|hash| (key(&[RECEIPTS, hash]), None)));
         self.remove(hashes, writes).await
@@ -170,16 +175,12 @@ impl Preimages {
     }
 
     fn read(&self, area: &[u8], hash: &Hash) -> Option<Preimage> {
-        let store = &self.0.store;
-        let value = store.view().and_then(|view| {
-            let value = view.get(&key(&[area, hash]));
-            value.map_err(|error| store.error(error.to_string()))
-        });
-        let value = value.inspect_err(|error| tracing::error!("a preimage cannot be read: {error}"));
+        let value = self.0.store.get(&key(&[area, hash]));
+        let value = value.inspect_err(|error| tracing::error!("cannot read a preimage: {error}"));
         value.ok()??.try_into().ok()
     }
 
-    /// Changes with each new preimage.
+    /// Returns a receiver that is notified of each new preimage.
     pub fn changes(&self) -> watch::Receiver<usize> {
         self.0.learnt.subscribe()
     }
@@ -194,7 +195,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_learnt_is_known_after_a_restart() {
+    async fn learnt_preimages_survive_restart() {
         let store = Store::on(InMemoryBackend::new(), Path::new("own")).unwrap();
         let preimages = Preimages::open(store.clone()).unwrap();
         let mut changes = preimages.changes();
@@ -226,13 +227,13 @@ mod tests {
     #[tokio::test]
     async fn preimages_beyond_the_cache_are_read_from_the_store() {
         let store = Store::on(InMemoryBackend::new(), Path::new("own")).unwrap();
-        let first = Preimages::open(store.clone()).unwrap();
+        let first = Preimages::with_capacity(store.clone(), 64).unwrap();
         for byte in 0..100 {
             first.learn([byte; 32]).await.unwrap();
         }
-        for preimages in [first, Preimages::open(store).unwrap()] {
+        for preimages in [first, Preimages::with_capacity(store, 64).unwrap()] {
             assert!((0..100).all(|byte| preimages.get(&hash(&[byte; 32])) == Some([byte; 32])));
-            assert_eq!(preimages.0.known.lock().preimages.len(), CACHED_MAX);
+            assert_eq!(preimages.0.known.lock().preimages.len(), 64);
         }
     }
 }

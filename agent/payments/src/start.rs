@@ -1,6 +1,6 @@
-//! Startup: finds out which payment channels are still open before it talks to other members.
+//! Startup: determines which payment channels are still open before communicating with other members.
 //!
-//! The replica may be days old, and payments in a payment channel that was closed meanwhile are worth nothing.
+//! The replica may be days behind, and payments are worthless in a payment channel that has since been closed.
 
 use tokio::sync::mpsc;
 
@@ -15,40 +15,40 @@ use state::modules::settlement::states::{channel_id, other};
 use state::store::StoreError;
 use state::wire::settlement::Params;
 
-/// What a member does with open payment channels of its account that it has no record of.
+/// The policy for open payment channels that belong to the member's account but have no local record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnknownChannels {
-    /// It closes them: their records may be lost, as after a restore.
+    /// Close them, because their records may have been lost, for example in a restore.
     #[default]
     Close,
-    /// They are another program's, which signs with the same key. The member neither closes nor guards them.
+    /// Neither close nor guard them, because they belong to another application that signs with the same key.
     Leave,
 }
 
 impl Payments {
     /// Catches up with the ordering channel, then starts everything that depends on it.
-    pub(super) async fn begin(self, heard: mpsc::Receiver<PeerEvent>) {
+    pub(super) async fn begin(self, peer_events: mpsc::Receiver<PeerEvent>) {
         self.gate().synced().await;
         // Later changes arrive as events.
         let next_event = self.0.replica.position().borrow().next_event;
-        while let Err(error) = self.look_back().await {
+        while let Err(error) = self.sync_status().await {
             wait_for_state(&error).await;
         }
         self.forget_offers();
         self.0.is_ready.send_replace(true);
-        self.0.life.spawn(self.clone().log_gate());
-        self.0.life.spawn(self.clone().follow(next_event));
-        self.0.life.spawn(self.clone().hear(heard));
-        self.0.life.spawn(self.clone().keep_routes());
-        self.0.life.spawn(self.clone().keep_forgetting());
+        self.0.task_group.spawn(self.clone().log_gate());
+        self.0.task_group.spawn(self.clone().follow(next_event));
+        self.0.task_group.spawn(self.clone().receive(peer_events));
+        self.0.task_group.spawn(self.clone().keep_routes());
+        self.0.task_group.spawn(self.clone().run_cleanup());
     }
 
-    /// Returns when the agent has caught up with what happened to its payment channels while it was offline.
+    /// Returns once the agent has processed the payment channel events that it missed while offline.
     pub async fn ready(&self) {
         let mut is_ready = self.0.is_ready.subscribe();
         let mut gate = self.gate().changes();
-        // `self` keeps both senders.
+        // Waiting cannot fail, because `self` keeps both senders alive.
         while !*is_ready.borrow_and_update() && !self.awaits_setup() {
             tokio::select! {
                 _ = is_ready.changed() => {}
@@ -58,10 +58,10 @@ impl Payments {
     }
 
     /// Sends each payment channel its status on the ordering channel.
-    async fn look_back(&self) -> Result<(), StoreError> {
+    async fn sync_status(&self) -> Result<(), StoreError> {
         let own = self.0.key.account();
         for params in self.0.replica.read(|state| channels_of(state, own))? {
-            self.take_up(params).await?;
+            self.adopt_opened(params).await?;
         }
         for id in self.ids() {
             let Ok(params) = self
@@ -72,9 +72,9 @@ impl Payments {
             };
             match self.in_state(&id)? {
                 Some(channel) if channel.dispute.is_some() => self.stop(&id).await,
-                Some(_) => self.tell(&id, Command::Opened).await,
+                Some(_) => self.send_command(&id, Command::Opened).await,
                 None if self.0.replica.read(|state| has_ended(state, &id, &params))? => {
-                    self.tell(&id, Command::Gone).await;
+                    self.send_command(&id, Command::Gone).await;
                 }
                 None => {}
             }
@@ -82,9 +82,9 @@ impl Payments {
         Ok(())
     }
 
-    /// Adds a payment channel that is open but not in the records, as after a restore, or if the partner opens one that
-    /// this member has declined. It is closed, and nothing is signed there.
-    pub(super) async fn take_up(&self, params: Params) -> Result<(), StoreError> {
+    /// Adds a payment channel that is open but has no record. This happens after a restore, or if the partner opens a
+    /// channel that this member declined. The payment channel is closed without signing any state.
+    pub(super) async fn adopt_opened(&self, params: Params) -> Result<(), StoreError> {
         let Some(part) = params.part_of(self.0.key.account()) else {
             return Ok(());
         };
@@ -94,11 +94,11 @@ impl Payments {
         }
         if self.0.unknown_channels == UnknownChannels::Leave {
             let id = hex::encode(&id);
-            tracing::info!("payment channel {id}: the agent has no record of it, and leaves it alone");
+            tracing::info!("ignoring payment channel {id}: the agent has no record of it");
             return Ok(());
         }
         tracing::warn!(
-            "payment channel {}: the agent has no record of it, and closes it",
+            "closing payment channel {}: the agent has no record of it",
             hex::encode(&id)
         );
         let partner = params.account(other(part));
@@ -106,7 +106,7 @@ impl Payments {
             part: part.into(),
             partner: partner.map(|partner| self.name_of(partner)).unwrap_or_default(),
             is_over: true,
-            // One that was opened before this start may have been used.
+            // A payment channel that was opened before this start may have been used.
             is_restored: !*self.0.is_ready.borrow(),
             params: Some(params),
             ..Record::default()

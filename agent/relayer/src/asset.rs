@@ -1,8 +1,9 @@
 //! The asset of prices, stakes and limits. The owner of a service can change its asset at any time, and an amount that the
 //! operator chose for one asset must not apply to another.
 //!
-//! An amount names its asset (`eur=5000`), or is a bare number. Bare numbers are bound to the first asset seen for their service.
-//! The binding is stored in the member's own records, so backups include it, and it never changes.
+//! An amount either specifies its asset (`eur=5000`) or is a bare number. Bare numbers are bound to the first asset
+//! seen for their service. The binding never changes, and is stored in the member's own records so that backups include
+//! it.
 //!
 //! | key | value |
 //! |---|---|
@@ -12,7 +13,7 @@ use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use services::fold::{Source as _, Writes};
+use services::fold::Writes;
 use services::store::Store;
 use tokio::time::sleep;
 
@@ -24,7 +25,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// An amount as operators write it: `eur=5000` or `5000`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
-    /// None for a bare number.
+    /// `None` for a bare number.
     pub asset: Option<String>,
     pub value: u64,
 }
@@ -32,13 +33,14 @@ pub struct Amount {
 /// The text is not an [`Amount`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "ASSET=AMOUNT with a whole number of the asset's unit is expected, such as eur=250 for 2.50 if the unit is 0.01"
+    "expected ASSET=AMOUNT, where AMOUNT is an integer in the asset's unit, such as eur=250 for 2.50 if the \
+     unit is 0.01"
 )]
 pub struct AmountError;
 
-/// Amounts that apply to one service name two assets.
+/// Amounts that apply to the same service specify two different assets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the amounts name both {0} and {1}, but a service is paid in one asset")]
+#[error("the amounts specify both {0} and {1}, but a service must be paid in a single asset")]
 pub struct MixedAssets(String, String);
 
 impl FromStr for Amount {
@@ -60,7 +62,7 @@ impl FromStr for Amount {
 }
 
 impl Amount {
-    /// The asset that these amounts name. None if all are bare numbers.
+    /// Returns the asset that the amounts specify, or `None` if all amounts are bare numbers.
     pub fn common_asset<'a>(
         amounts: impl IntoIterator<Item = &'a Self>,
     ) -> Result<Option<String>, MixedAssets> {
@@ -95,7 +97,8 @@ struct Shared {
 }
 
 impl ServiceAsset {
-    /// Reads the stored binding. `named` is the asset that the operator has named, which takes precedence.
+    /// Reads the stored binding. `named` is the asset that the operator specified, which takes precedence over the
+    /// binding.
     pub fn open(
         records: &Store,
         role: Role,
@@ -127,8 +130,7 @@ impl ServiceAsset {
         let Shared {
             records, key, bound, ..
         } = &*self.0;
-        let stored = records.view()?.get(key);
-        let stored = stored.map_err(|error| records.error(error.to_string()))?;
+        let stored = records.get(key)?;
         let stored = stored.map(String::from_utf8).transpose();
         if let Some(asset) = stored.map_err(|error| records.unreadable(key, &error))? {
             bound.get_or_init(|| asset);
@@ -136,7 +138,8 @@ impl ServiceAsset {
         Ok(())
     }
 
-    /// The named asset, or else the bound one. None until the service has been seen.
+    /// Returns the asset that the operator specified, or else the bound asset. Returns `None` if no asset was specified
+    /// and the service has not been seen yet.
     pub fn chosen(&self) -> Option<&str> {
         self.0.named.as_deref().or_else(|| self.bound())
     }
@@ -146,13 +149,13 @@ impl ServiceAsset {
         self.chosen() == Some(asset)
     }
 
-    /// The asset of bare numbers.
+    /// Returns the asset that bare numbers are bound to.
     pub(crate) fn bound(&self) -> Option<&str> {
         self.0.bound.get().map(String::as_str)
     }
 
-    /// Stores the binding if there is none yet and an asset is named or the service exists. Waits for the replica first: during a
-    /// replay it shows assets that the service had long ago.
+    /// Stores the binding if none exists yet, using the operator's asset or else the service's current asset. Waits for
+    /// the replica to catch up before reading the service, because the state has outdated assets during a replay.
     pub(crate) async fn try_bind(&self, channel: &dyn Channel) -> Result<(), ChannelError> {
         let Shared { service, named, .. } = &*self.0;
         if self.bound().is_some() {
@@ -169,12 +172,12 @@ impl ServiceAsset {
         };
         let record = (self.0.key.clone(), Some(asset.clone().into_bytes()));
         self.0.records.write(Writes::from([record])).await?;
-        tracing::info!("amounts for the service {service} that name no asset are bound to {asset}");
+        tracing::info!("using asset {asset} for amounts of service {service} that do not specify an asset");
         self.0.bound.get_or_init(|| asset);
         Ok(())
     }
 
-    /// Returns when the binding is stored.
+    /// Retries until the binding is stored.
     pub(crate) async fn bind(&self, channel: &dyn Channel) {
         loop {
             let height = channel.now().height;

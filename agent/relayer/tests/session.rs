@@ -1,4 +1,4 @@
-//! A session by the rules of a channel: opened by a gateway, served, claimed, challenged, shown and paid.
+//! A full session under the real channel rules: opened by a gateway, served, claimed, challenged, proven and paid.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -59,7 +59,7 @@ struct Agent {
 }
 
 impl Agent {
-    async fn start(folder: &TempDir, life: &TaskGroup) -> Self {
+    async fn start(folder: &TempDir, task_group: &TaskGroup) -> Self {
         let organisation = |name: &str, kind| Organisation {
             msp_id: name.to_owned(),
             identities: OrgSpec::new(kind, &format!("{name}.example"), KeyType::Ed25519).with_users(1),
@@ -92,17 +92,17 @@ impl Agent {
             &genesis,
             Rules::default(),
             store("state.redb"),
-            life,
+            task_group,
         );
         let replica = replica.unwrap();
         let own = store("messages.redb");
-        let submitter = Submitter::start(client.clone(), replica.clone(), own, life.clone()).unwrap();
+        let submitter = Submitter::start(client.clone(), replica.clone(), own, task_group.clone()).unwrap();
         let ticking = replica.clone();
-        life.spawn(async move { ticker::run(client, ticking, ORGANISATION).await });
+        task_group.spawn(async move { ticker::run(client, ticking, ORGANISATION).await });
         Self { replica, submitter }
     }
 
-    /// Beats of 50 ms, and windows of some of them.
+    /// Sets up 50 ms beats and windows of a few beats.
     async fn set_up(&self, folder: &TempDir) {
         let windows = Windows {
             relay_session_ms: 1500,
@@ -198,7 +198,7 @@ impl Agent {
         self.order(key, relay::STAKE, stake, Kind::Stake).await;
     }
 
-    /// The channel of an application.
+    /// Returns an application's channel.
     fn channel(&self, key: &AccountKey) -> MemberChannel {
         let (agent, key) = (self.clone(), key.clone());
         let open: Open = Arc::new(move |opening| {
@@ -215,7 +215,7 @@ impl Agent {
     }
 }
 
-/// Speaks as a user of the bank, and takes blocks without signatures.
+/// Creates a client that acts as a user of the bank and accepts unsigned blocks.
 fn client(folder: &TempDir, orderer: SocketAddr) -> Client {
     let file = ConnectionFile::read(&network::connection_file(folder.path())).unwrap();
     let orderer = OrdererAddresses {
@@ -231,7 +231,7 @@ fn client(folder: &TempDir, orderer: SocketAddr) -> Client {
     Client::new(&file, Options::default()).unwrap()
 }
 
-/// Answers everything with `sun`.
+/// Starts a server that responds to every request with `sun`.
 async fn back_end() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -247,14 +247,14 @@ async fn back_end() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_is_served_claimed_challenged_shown_and_paid() {
+async fn session_is_served_claimed_challenged_proven_and_paid() {
     let played = timeout(TIMEOUT, play()).await;
     assert!(played.is_ok(), "it does not come to an end within {TIMEOUT:?}");
 }
 
 async fn play() {
-    let (folder, life) = (tempfile::tempdir().unwrap(), TaskGroup::default());
-    let agent = Agent::start(&folder, &life).await;
+    let (folder, task_group) = (tempfile::tempdir().unwrap(), TaskGroup::default());
+    let agent = Agent::start(&folder, &task_group).await;
     agent.set_up(&folder).await;
     let [application, supplier] = [1, 2].map(|number| AccountKey::from_seed([number; 32]));
     for (number, key) in (0..).zip([&application, &supplier]) {
@@ -271,7 +271,7 @@ async fn play() {
         records,
     };
     let settings = GatewaySettings {
-        challenge_above: Some(0), // every claim
+        challenge_above: Some(0), // challenge every claim
         calls_loopback: true,
         ..GatewaySettings::new(SERVICE)
     };
@@ -297,10 +297,10 @@ async fn play() {
     assert_eq!(balance.unwrap(), REQUESTS * PRICE);
     relays.stop().await.unwrap();
     miner.stop(Ct::new()).await.unwrap();
-    life.end().await;
+    task_group.end().await;
 }
 
-/// Sets the service's price, and serves it.
+/// Sets the service's price and starts serving it.
 async fn supply(
     agent: &Agent,
     channel: &Arc<MemberChannel>,

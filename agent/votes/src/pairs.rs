@@ -6,11 +6,11 @@ use async_trait::async_trait;
 
 use super::events::Events;
 use super::{EventError, EventStore};
-use state::fold::{Source as _, Writes, key};
+use state::fold::{Writes, key};
 use state::life::Ct;
 use state::store::Store;
 
-/// Longest key and value.
+/// Maximum key and value sizes.
 const KEY_BYTES_MAX: usize = 1 << 10;
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
@@ -24,7 +24,7 @@ pub(super) struct ListenerStore {
 }
 
 impl ListenerStore {
-    /// For the listener called `name`, until `over` is cancelled.
+    /// Creates the store of the listener called `name`, usable until `over` is cancelled.
     pub(super) fn new(name: &str, events: Events, store: Store, over: Ct) -> Arc<Self> {
         Arc::new(Self {
             events,
@@ -77,7 +77,6 @@ impl EventStore for ListenerStore {
     }
 
     async fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EventError> {
-        let found = self.store.view()?.get(&self.record(key)?);
-        Ok(found.map_err(|error| self.store.error(error.to_string()))?)
+        Ok(self.store.get(&self.record(key)?)?)
     }
 }

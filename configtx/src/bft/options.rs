@@ -6,25 +6,21 @@ use protos::wire::orderer::smartbft::{Options, options::Rotation};
 use crate::duration::{DurationError, GoDuration};
 use crate::orderer_config::BatchSize;
 
-/// Least bytes that a batch must be allowed.
+/// Minimum for the batch size limit, in bytes.
 const BATCH_BYTES_MIN: u64 = 10_240;
 
-/// What is wrong with the options of a BFT channel. Names are those of the configuration file.
+/// An error in the options of a BFT channel. Options are named as in the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BftOptionsError {
-    /// Not the message it should be.
-    #[error("BFT options do not decode: {0}")]
+    #[error("cannot decode BFT options: {0}")]
     Decode(prost::DecodeError),
-    /// An option that is no duration.
     #[error("BFT option {option}: {source}")]
     Duration {
         option: &'static str,
         source: DurationError,
     },
-    /// An option that must be above 0 is not.
     #[error("BFT option {option} must be greater than 0")]
     NotPositive { option: &'static str },
-    /// One option must not be above another.
     #[error("BFT option {low} ({low_value}) must not be greater than {high} ({high_value})")]
     Order {
         low: &'static str,
@@ -32,24 +28,23 @@ pub enum BftOptionsError {
         high: &'static str,
         high_value: String,
     },
-    /// Batches would be too small.
+    /// `RequestBatchMaxBytes` is too small.
     #[error("BFT option RequestBatchMaxBytes is {found}, expected at least {BATCH_BYTES_MIN}")]
     BatchBytes { found: u64 },
-    /// The same of the limit that counts.
-    #[error("AbsoluteMaxBytes of BatchSize is {found}, a BFT channel needs at least {BATCH_BYTES_MIN}")]
+    /// The effective limit, `AbsoluteMaxBytes`, is too small.
+    #[error("BatchSize.AbsoluteMaxBytes is {found}, but a BFT channel requires at least {BATCH_BYTES_MIN}")]
     AbsoluteBytes { found: u32 },
-    /// Leaders take turns of no length.
-    #[error("BFT option LeaderRotation is on, so DecisionsPerLeader must be greater than 0")]
+    #[error("BFT option DecisionsPerLeader must be greater than 0 when LeaderRotation is enabled")]
     Rotation,
 }
 
-/// Decodes and checks the metadata with which a channel becomes one of BFT, its own limits on batches included.
+/// Decodes and validates the metadata of a migration to BFT, including its batch limits.
 pub fn check_options(metadata: &[u8]) -> Result<Options, BftOptionsError> {
     check(Options::decode(metadata).map_err(BftOptionsError::Decode)?)
 }
 
-/// Decodes and checks the metadata of a BFT channel. Its limits on batches have no effect and may be missing: those of
-/// `batch_size` take their place (`docs/spec/bft.md` §4.1), also in what is returned.
+/// Decodes and validates the metadata of a BFT channel. The batch limits in the metadata are ignored and may be
+/// missing. The limits of `batch_size` replace them in the returned options (`docs/spec/bft.md` §4.1).
 pub fn options_in_force(metadata: &[u8], batch_size: &BatchSize) -> Result<Options, BftOptionsError> {
     let mut options = Options::decode(metadata).map_err(BftOptionsError::Decode)?;
     check_batch_size(&options, batch_size)?;
@@ -67,7 +62,7 @@ fn check(options: Options) -> Result<Options, BftOptionsError> {
     Ok(options)
 }
 
-/// Names the limits as the operator finds them in the config.
+/// Errors use the names that the limits have in the config.
 fn check_batch_size(options: &Options, batch_size: &BatchSize) -> Result<(), BftOptionsError> {
     let bytes = batch_size.absolute_max_bytes;
     if u64::from(bytes) < BATCH_BYTES_MIN {
@@ -75,14 +70,14 @@ fn check_batch_size(options: &Options, batch_size: &BatchSize) -> Result<(), Bft
     }
     let count = batch_size.max_message_count;
     for (low, value) in [
-        ("MaxMessageCount of BatchSize", u64::from(count)),
+        ("BatchSize.MaxMessageCount", u64::from(count)),
         ("RequestMaxBytes", options.request_max_bytes),
     ] {
         if value > u64::from(bytes) {
             return Err(BftOptionsError::Order {
                 low,
                 low_value: value.to_string(),
-                high: "AbsoluteMaxBytes of BatchSize",
+                high: "BatchSize.AbsoluteMaxBytes",
                 high_value: bytes.to_string(),
             });
         }
@@ -117,7 +112,7 @@ fn check_numbers(options: &Options) -> Result<(), BftOptionsError> {
     Ok(())
 }
 
-/// A duration among the options: its name, its text, its value.
+/// The name, text and value of a duration option.
 type NamedDuration<'a> = (&'static str, &'a str, GoDuration);
 
 fn check_durations(options: &Options) -> Result<(), BftOptionsError> {
@@ -162,12 +157,12 @@ mod tests {
     use crate::genesis::bft_options;
 
     #[test]
-    fn usual_options_pass() {
+    fn default_options_are_valid() {
         assert_eq!(check_options(&bft_options().encode_to_vec()), Ok(bft_options()));
     }
 
     #[test]
-    fn each_broken_relation_is_named() {
+    fn each_violated_constraint_is_reported() {
         type Change = fn(&mut Options);
         let cases: [(Change, &str); 9] = [
             (
@@ -204,7 +199,7 @@ mod tests {
             ),
             (
                 |o| o.set_leader_rotation(Rotation::On),
-                "LeaderRotation is on, so DecisionsPerLeader must be greater than 0",
+                "DecisionsPerLeader must be greater than 0 when LeaderRotation is enabled",
             ),
         ];
         for (change, expected) in cases {
@@ -217,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_in_effect_must_be_good_too() {
+    fn effective_batch_limits_are_validated() {
         let size = |count, bytes| BatchSize {
             max_message_count: count,
             absolute_max_bytes: bytes,
@@ -229,17 +224,16 @@ mod tests {
             result.map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(check(&options, size(10_240, 10_240)), Ok(()));
-        let small = "AbsoluteMaxBytes of BatchSize is 10239, a BFT channel needs at least 10240";
+        let small = "BatchSize.AbsoluteMaxBytes is 10239, but a BFT channel requires at least 10240";
         assert_eq!(check(&options, size(1, 10_239)), Err(small.to_owned()));
-        let many = "BFT option MaxMessageCount of BatchSize (20000) must not be greater than AbsoluteMaxBytes of \
-                    BatchSize (10240)";
+        let many = "BFT option BatchSize.MaxMessageCount (20000) must not be greater than BatchSize.AbsoluteMaxBytes (10240)";
         assert_eq!(check(&options, size(20_000, 10_240)), Err(many.to_owned()));
         options.request_max_bytes = 10_241;
         assert!(check(&options, size(1, 10_240)).is_err());
     }
 
     #[test]
-    fn limits_without_effect_may_be_missing_as_in_fabrics_sample_profile() {
+    fn unused_batch_limits_may_be_missing() {
         let size = BatchSize {
             max_message_count: 500,
             absolute_max_bytes: 10_000_000,

@@ -1,13 +1,13 @@
-//! A received block against the block before it and the config in force.
+//! Verifies a received block against the previous block and the current config.
 //!
 //! ```text
 //! verify_block = verify_link        number and previous hash
 //!              + verify_content     metadata slots, well-formed data, data hash
-//!              + verify_signatures  policy BlockValidation of the config in force before the block
+//!              + verify_signatures  policy BlockValidation of the config that applies before the block
 //! ```
 //!
-//! Blocks from other nodes (in catch-up, onboarding and clients) must pass all three. After a config block, the
-//! [`Bundle`] made from it is in force. Source: `docs/spec/rules.md` §2.
+//! Blocks from other nodes (in catch-up, onboarding and clients) must pass all three. After a config block, its
+//! [`Bundle`] becomes the current config. Source: `docs/spec/rules.md` §2.
 
 mod signatures;
 #[cfg(test)]
@@ -28,59 +28,48 @@ pub(crate) use signatures::SlotOutline;
 /// Blocks written before Fabric 1.4.2 lack the fifth slot, which no hash or signature covers.
 const METADATA_SLOTS_MIN: usize = 4;
 
-/// Why a block is not the next block of its channel.
+/// An error from verifying a block as the next block of its channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BlockVerifyError {
     #[error("block has no header")]
     NoHeader,
-    /// Its number is not the next one.
     #[error("block has number {found}, expected {expected}")]
     Number {
-        /// The number that comes next.
         expected: BlockNumber,
         found: BlockNumber,
     },
-    /// It does not link to the block before it.
-    #[error("previous hash of block {number} is not the hash of the block before it")]
+    #[error("previous hash of block {number} does not match the hash of the preceding block")]
     PreviousHash { number: BlockNumber },
-    /// It has too few metadata slots.
     #[error("block {number} has {found} metadata slots, expected at least {METADATA_SLOTS_MIN}")]
     MetadataSlots { number: BlockNumber, found: usize },
-    /// Its data is not well formed.
+    /// The block data is malformed.
     #[error("block {number}: {source}")]
-    Data {
-        number: BlockNumber,
-        /// What is wrong with the data.
-        source: IllFormed,
-    },
-    /// Its data is not what its header names.
-    #[error("data hash of block {number} is not the hash of its data")]
+    Data { number: BlockNumber, source: IllFormed },
+    #[error("data hash of block {number} does not match its data")]
     DataHash { number: BlockNumber },
-    /// Its signature slot cannot be read.
+    /// The signature slot cannot be read.
     #[error("block {number}: {source}")]
     Metadata {
         number: BlockNumber,
-        /// What is wrong with the slot.
         source: MetadataError,
     },
     /// A signature's header cannot be read, which makes the block invalid whatever the other signatures are.
-    #[error("block {number}: header of signature {index} does not decode: {source}")]
+    #[error("block {number}: cannot decode the header of signature {index}: {source}")]
     SignatureHeader {
         number: BlockNumber,
-        /// Which signature, from 0.
+        /// Zero-based index of the signature.
         index: usize,
         source: prost::DecodeError,
     },
-    /// Its signatures do not satisfy the policy.
-    #[error("signatures of block {number}: {source}")]
+    /// The signatures do not satisfy the policy.
+    #[error("invalid signatures on block {number}: {source}")]
     Signatures {
         number: BlockNumber,
         source: PolicyError,
     },
 }
 
-/// Checks everything that makes `block` the one after `previous`, where `bundle` is the config in force
-/// between them.
+/// Verifies that `block` is a valid successor of `previous`. `bundle` is the config that applies after `previous`.
 pub fn verify_block(previous: &BlockHeader, block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
     verify_link(previous, block)?;
     verify_content(block)?;
@@ -125,18 +114,19 @@ pub fn verify_signatures(block: &Block, bundle: &Bundle) -> Result<(), BlockVeri
     proving_signatures(block, bundle).map(drop)
 }
 
-/// The same, and returns slot 0 with only the signatures that count.
+/// Like [`verify_signatures`], but also returns slot 0 with only the signatures that count.
 pub(crate) fn proving_signatures(block: &Block, bundle: &Bundle) -> Result<Metadata, BlockVerifyError> {
-    // Signers may be named by number only if the capabilities allow it, or on a BFT channel, whose blocks have no others.
-    let by_number = bundle.capabilities().v3() || bundle.orderer().is_bft();
+    // Signers may be identified by consenter ID only if the capabilities allow it, or under a signature quorum, whose blocks
+    // use no other form.
+    let by_number = bundle.capabilities().v3() || bundle.orderer().has_signature_quorum();
     let consenters = by_number.then_some(&bundle.orderer().consenters[..]);
     signatures::proof(block, bundle, consenters)
 }
 
-/// Checks the signatures of a config block somewhere behind `bundle`, whose channel may have migrated to BFT since. Its signers are
-/// then the consenters that it lists itself, and must satisfy the policy of `bundle` all the same.
+/// Checks the signatures of a config block at any height after `bundle`. If the channel has since migrated to BFT, the
+/// signers are the consenters listed in the block, and they must still satisfy the policy of `bundle`.
 pub fn verify_later_config(block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
-    match listed_consenters(block).filter(|_| !bundle.orderer().is_bft()) {
+    match listed_consenters(block).filter(|_| !bundle.orderer().has_signature_quorum()) {
         Some(consenters) => signatures::proof(block, bundle, Some(&consenters)).map(drop),
         None => verify_signatures(block, bundle),
     }
@@ -159,17 +149,17 @@ fn listed_consenters(block: &Block) -> Option<Vec<Consenter>> {
     )
 }
 
-/// The form in which a verified block is stored: slot 0 is `proof`. With `is_bft` the other slots, which no signature covers, are
-/// rebuilt too. A block without such additions keeps its bytes.
+/// Returns a verified block in its stored form, with `proof` in slot 0. If `has_quorum` is true, the other slots, which
+/// are unsigned, are also rebuilt. If nothing has to be removed, the block's bytes are unchanged.
 pub(crate) fn without_additions(
     received: &SealedBlock,
     mut block: Block,
     proof: Metadata,
-    is_bft: bool,
+    has_quorum: bool,
 ) -> Result<SealedBlock, block::SealError> {
     let slots = block.metadata.clone();
     match block::last_config(&block) {
-        Ok(last_config) if is_bft => {
+        Ok(last_config) if has_quorum => {
             block.metadata = None;
             block::set_signatures(&mut block, last_config, proof.value, proof.signatures);
         }
@@ -181,15 +171,15 @@ pub(crate) fn without_additions(
             }
         }
     }
-    let is_padded = is_bft && block.encoded_len() != received.bytes().len();
+    let is_padded = has_quorum && block.encoded_len() != received.bytes().len();
     if block.metadata == slots && !is_padded {
         return Ok(received.clone());
     }
     SealedBlock::seal(&block)
 }
 
-/// Checks that a signature of `identity` alone satisfies `BlockValidation` of `bundle`, so that others accept the
-/// blocks that it signs. Not for BFT, where one signature is never enough. It signs nothing: an HSM may be slow.
+/// Checks that a signature of `identity` alone satisfies `BlockValidation` of `bundle`, so that other nodes accept its
+/// blocks. Not for BFT, where one signature is never enough. Does not sign anything, because an HSM may be slow.
 pub fn accepts_signer(bundle: &Bundle, identity: &SigningIdentity) -> Result<(), PolicyError> {
     let unknown = || PolicyError::Unknown {
         policy: BLOCK_VALIDATION_PATH.to_owned(),

@@ -19,7 +19,7 @@ pub fn implicit(rule: Rule, sub_policy: &str) -> Policy {
     }
 }
 
-/// A policy over signatures.
+/// A signature policy.
 pub fn signature(envelope: &SignaturePolicyEnvelope) -> Policy {
     Policy {
         r#type: PolicyType::Signature as i32,
@@ -27,7 +27,8 @@ pub fn signature(envelope: &SignaturePolicyEnvelope) -> Policy {
     }
 }
 
-/// One signature by a member of `msp_id` with any of `roles`: the usual policy of an organisation.
+/// Returns a policy that requires one signature from a member of `msp_id` with any of `roles`. Most organisations use
+/// this form.
 pub fn any_of_roles(msp_id: &str, roles: &[MspRoleType]) -> Policy {
     let indexes = 0..i32::try_from(roles.len()).unwrap_or(i32::MAX);
     let rule = signature_policy::NOutOf {
@@ -47,7 +48,7 @@ pub fn any_of_roles(msp_id: &str, roles: &[MspRoleType]) -> Policy {
     })
 }
 
-/// Needs no signature.
+/// A policy that requires no signature.
 pub(super) fn accept_all() -> Policy {
     signature(&SignaturePolicyEnvelope {
         version: 0,

@@ -1,8 +1,8 @@
-//! ECDSA signatures as numbers: strict reading, the low-S rule, rewriting.
+//! ECDSA signatures as number pairs: strict parsing, the low-S rule and normalization.
 //!
-//! Of a signature `SEQUENCE { INTEGER r, INTEGER s }` the reference ignores bytes after the SEQUENCE and
-//! elements after `s`; the part it does read is strict DER (`docs/spec/rules.md` §10.3). The library that
-//! verifies is stricter, so it is always handed the pair written anew.
+//! In a signature `SEQUENCE { INTEGER r, INTEGER s }`, Fabric ignores bytes after the SEQUENCE and elements after `s`,
+//! and parses the rest as strict DER (`docs/spec/rules.md` §10.3). Our verification library is stricter, so the pair is
+//! always re-encoded for it.
 
 use super::der::{self, Reader};
 
@@ -93,8 +93,7 @@ pub(crate) struct Pair<'a> {
 }
 
 impl<'a> Pair<'a> {
-    /// Reads a signature, ignoring what follows `s` and what follows the SEQUENCE. Zero and negative numbers
-    /// are refused.
+    /// Parses a signature, ignoring data after `s` and after the SEQUENCE. Rejects zero and negative numbers.
     pub(crate) fn read(signature: &'a [u8]) -> Option<Self> {
         let mut numbers = Reader::new(signature).sequence()?;
         let (r, s) = (numbers.magnitude()?, numbers.magnitude()?);
@@ -147,7 +146,8 @@ impl<'a> Pair<'a> {
         )
     }
 
-    /// `r || s`, each as long as the order. `None` when one is longer.
+    /// Returns `r || s`, with each number padded to the length of the curve order. Returns `None` if either number is
+    /// too long.
     pub(crate) fn to_fixed(self, curve: Curve) -> Option<Vec<u8>> {
         let length = curve.order().len();
         let mut fixed = vec![0; 2 * length];
@@ -159,14 +159,14 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// Compares a number without leading zeros with one that may have them.
+/// Compares `number`, which has no leading zeros, with `bound`, which may have them.
 fn at_most(number: &[u8], bound: &[u8]) -> bool {
     let start = bound.iter().position(|digit| *digit != 0).unwrap_or(bound.len());
     let bound = &bound[start..];
     number.len() < bound.len() || number.len() == bound.len() && number <= bound
 }
 
-/// `from - number`, as long as `from`. `None` when negative.
+/// Returns `from - number` with the length of `from`, or `None` if the result is negative.
 fn difference(from: &[u8], number: &[u8]) -> Option<Vec<u8>> {
     if !at_most(number, from) {
         return None;
@@ -174,10 +174,10 @@ fn difference(from: &[u8], number: &[u8]) -> Option<Vec<u8>> {
     let mut out = from.to_vec();
     let mut borrow = false;
     let digits = number.iter().rev().copied().chain(std::iter::repeat(0));
-    for (place, digit) in out.iter_mut().rev().zip(digits) {
-        let (rest, under) = place.overflowing_sub(digit);
+    for (out_digit, digit) in out.iter_mut().rev().zip(digits) {
+        let (rest, under) = out_digit.overflowing_sub(digit);
         let (rest, under_again) = rest.overflowing_sub(u8::from(borrow));
-        *place = rest;
+        *out_digit = rest;
         borrow = under || under_again;
     }
     Some(out)
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn fixed_form_pads_and_refuses_what_is_too_long() {
+    fn fixed_form_is_padded_and_rejects_oversized_numbers() {
         let fixed = Pair { r: &[1], s: &[2, 3] }.to_fixed(Curve::P224).unwrap();
         assert_eq!((fixed.len(), fixed[27], &fixed[54..]), (56, 1, &[2, 3][..]));
         assert!(Pair { r: &[1; 29], s: &[1] }.to_fixed(Curve::P224).is_none());

@@ -1,4 +1,4 @@
-//! The extensions of a certificate that matter here.
+//! The certificate extensions that affect validation.
 
 use std::collections::HashSet;
 
@@ -16,7 +16,7 @@ pub(crate) struct Extensions {
     pub(crate) forbids_issuing: bool,
     pub(crate) extended_usage: Option<ExtendedUsage>,
     pub(crate) subject_key_id: Option<Box<[u8]>>,
-    /// The extension's value as it stands, and the names in it.
+    /// The extension's raw value and the names in it.
     pub(crate) subject_names: Option<(Box<[u8]>, SubjectNames)>,
     pub(crate) name_constraints: Option<NameConstraints>,
     pub(crate) policy_rules: PolicyRules,
@@ -27,7 +27,7 @@ pub(crate) struct Extensions {
 /// Key usages that are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
-    /// TLS server; also what identities are held to (`docs/spec/rules.md` §10.2).
+    /// TLS server. Also required of identities (`docs/spec/rules.md` §10.2).
     ServerAuth,
     ClientAuth,
 }
@@ -67,7 +67,7 @@ impl ExtendedUsage {
 }
 
 impl Extensions {
-    /// Refuses a duplicate, and one that is understood here but does not read.
+    /// Rejects duplicate extensions, and recognized extensions that are malformed.
     pub(crate) fn read(extensions: &[X509Extension<'_>]) -> Result<Self, CertificateError> {
         let mut seen = HashSet::new();
         let mut read = Self::default();
@@ -83,7 +83,7 @@ impl Extensions {
         Ok(read)
     }
 
-    /// False when the extension, or something in it, is not understood.
+    /// Returns false if the extension or part of it is unsupported.
     fn take(&mut self, extension: &X509Extension<'_>) -> Result<bool, CertificateError> {
         let malformed = || CertificateError::MalformedExtension {
             oid: extension.oid.to_id_string(),
@@ -109,15 +109,15 @@ impl Extensions {
             ParsedExtension::CertificatePolicies(found) => self.policy_rules.set_policies(found),
             ParsedExtension::PolicyMappings(found) => {
                 self.policy_rules.set_mappings(found);
-                self.policy_rules.insists |= extension.critical;
+                self.policy_rules.is_critical_constraint |= extension.critical;
             }
             ParsedExtension::PolicyConstraints(found) => {
                 self.policy_rules.set_constraints(found);
-                self.policy_rules.insists |= extension.critical;
+                self.policy_rules.is_critical_constraint |= extension.critical;
             }
             ParsedExtension::InhibitAnyPolicy(found) => {
                 self.policy_rules.set_inhibition(found);
-                self.policy_rules.insists |= extension.critical;
+                self.policy_rules.is_critical_constraint |= extension.critical;
             }
             ParsedExtension::AuthorityKeyIdentifier(_)
             | ParsedExtension::CRLDistributionPoints(_)
@@ -131,7 +131,7 @@ impl Extensions {
     }
 }
 
-/// The extensions `take` understands, by the content of their identifier.
+/// Returns true if `take` supports the extension with this DER-encoded OID.
 fn is_understood(oid: &[u8]) -> bool {
     const AUTHORITY_INFO_ACCESS: [u8; 8] = [0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x01, 0x01];
     /// Subject key id, key usage, alternative name, basic constraints, name constraints, CRL points,

@@ -1,4 +1,4 @@
-//! Name constraints of authorities against the alternative names below them.
+//! Checks alternative names against the name constraints of CAs.
 
 use std::net::IpAddr;
 
@@ -17,7 +17,7 @@ pub(crate) struct SubjectNames {
 }
 
 impl SubjectNames {
-    /// `None` when a name of a kind that counts is malformed. Other kinds are passed over.
+    /// Returns `None` if a name of a supported type is malformed. Other types are skipped.
     pub(crate) fn read(names: &SubjectAlternativeName<'_>) -> Option<Self> {
         let mut read = Self::default();
         for name in &names.general_names {
@@ -45,7 +45,7 @@ fn ascii(text: &str) -> Option<String> {
     text.is_ascii().then(|| text.to_owned())
 }
 
-/// What an authority may issue for.
+/// The names that a CA may issue certificates for.
 #[derive(Debug, Default)]
 pub(crate) struct NameConstraints {
     permitted: Subtrees,
@@ -64,7 +64,7 @@ struct Subtrees {
 #[derive(Debug)]
 struct Network {
     base: Box<[u8]>,
-    /// As long as `base`; its one bits come first.
+    /// A prefix mask with the same length as `base`.
     mask: Box<[u8]>,
 }
 
@@ -135,14 +135,14 @@ impl Subtrees {
     }
 }
 
-/// A domain, with a leading period when only names below it are meant.
+/// Parses a domain. A leading period matches subdomains only.
 fn domain_tree(name: &str) -> Option<String> {
     labels(name.strip_prefix('.').unwrap_or(name))?;
     ascii(name)
 }
 
 impl Network {
-    /// `None` unless the mask's one bits come first.
+    /// Returns `None` unless the mask is a prefix mask.
     fn read(range: &[u8]) -> Option<Self> {
         if !matches!(range.len(), 8 | 32) {
             return None;
@@ -205,7 +205,7 @@ fn within_mailboxes(address: &str, tree: &str) -> bool {
     }
 }
 
-/// The host of a URI; `None` when there is none or it is an address.
+/// Returns the host of a URI, or `None` if the URI has no host or the host is an IP address.
 fn uri_host(uri: &str) -> Option<&str> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;

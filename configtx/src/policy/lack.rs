@@ -3,7 +3,7 @@
 use super::{Policy, Rule};
 use crate::identity::{AnyIdentity, IdentityError, Principal};
 
-/// Roles and organizational units that are listed. A policy may ask for thousands.
+/// Maximum number of roles or organizational units in a message. A policy may name thousands.
 const LISTED_MAX: usize = 8;
 
 /// Why a signature does not count.
@@ -16,14 +16,14 @@ pub(crate) enum RejectedSignature {
 }
 
 impl Policy {
-    /// Why `identities`, the valid ones of `given` signatures, do not satisfy it.
-    pub(super) fn lack(&self, identities: &[AnyIdentity], given: usize) -> String {
+    /// Explains why `identities`, the valid signers among `given` signatures, do not satisfy the policy.
+    pub(super) fn explain_failure(&self, identities: &[AnyIdentity], given: usize) -> String {
         let asked = self.principals();
         let is_unfit = |identity: &&AnyIdentity| !asked.iter().any(|principal| identity.satisfies(principal));
         match identities.iter().find(is_unfit) {
             Some(unfit) => misfit(unfit, &asked),
             None => format!(
-                "{} of {given} signatures count, and more are needed",
+                "not enough valid signatures: only {} of {given} signatures were accepted",
                 identities.len()
             ),
         }
@@ -40,7 +40,7 @@ impl Policy {
         asked
     }
 
-    /// Adds its principals, or those of its sub-policies.
+    /// Adds the principals of the policy or of its sub-policies.
     fn add_principals<'a>(&'a self, asked: &mut Vec<&'a Principal>) {
         match &self.rule {
             Rule::Signature(rule) => rule.add_asked(asked),
@@ -52,7 +52,7 @@ impl Policy {
     }
 }
 
-/// `Org1MSP (OU=peer) is none of Org1MSP.admin, Org1MSP.client`
+/// `Org1MSP (OU=peer) matches none of Org1MSP.admin, Org1MSP.client`
 fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
     if let Err(fault) = identity.validate() {
         return fault.to_string();
@@ -69,24 +69,24 @@ fn misfit(identity: &AnyIdentity, asked: &[&Principal]) -> String {
         AnyIdentity::Idemix(identity) => (format!("Idemix, OU={}", identity.organizational_unit()), false),
     };
     let units = if units.is_empty() { "no OU" } else { &units };
-    // The principals of its own organisation are the most useful. If there are none, all are listed.
+    // Principals of the identity's own organisation are the most useful. If there are none, list all.
     let of_own = asked.iter().filter(|principal| principal.is_of(msp_id));
     let mut roles = listed(of_own.map(ToString::to_string));
     if roles.is_empty() {
         roles = listed(asked.iter().map(ToString::to_string));
     }
     if roles.is_empty() {
-        return "nobody can satisfy it".to_owned();
+        return "no identity can satisfy the policy".to_owned();
     }
     let hint = if lacks_node_ous {
-        "; NodeOUs are not enabled in its MSP, so an OU gives no role"
+        "; NodeOUs are not enabled in its MSP, so OUs do not map to roles"
     } else {
         ""
     };
-    format!("{msp_id} ({units}) is none of {roles}{hint}")
+    format!("{msp_id} ({units}) matches none of {roles}{hint}")
 }
 
-/// The first of `all`, each once.
+/// Joins the first distinct items of `all`.
 fn listed(all: impl Iterator<Item = String>) -> String {
     let mut shown: Vec<String> = Vec::new();
     for one in all {

@@ -49,12 +49,12 @@ impl SignaturePolicy {
         Ok(Self { principals, rule })
     }
 
-    /// Its principals, used or not.
+    /// All principals of the policy, including unused ones.
     pub(super) fn principals(&self) -> &[Principal] {
         &self.principals
     }
 
-    /// Adds those that its rule names, which may be fewer.
+    /// Appends the principals that the rule refers to, which may be a subset of all.
     pub(super) fn add_asked<'a>(&'a self, asked: &mut Vec<&'a Principal>) {
         let indices = self.rule.principals();
         asked.extend(indices.iter().map(|index| &self.principals[*index]));
@@ -78,7 +78,7 @@ impl SignaturePolicy {
         self.evaluate(&self.rule, identities, &mut used_up)
     }
 
-    /// Leaves `used_up` as it was when the rule fails.
+    /// Evaluates `rule`. If the rule fails, `used_up` is left unchanged.
     fn evaluate(&self, rule: &Rule, identities: &[AnyIdentity], used_up: &mut UsedIdentities) -> bool {
         match rule {
             Rule::SignedBy(index) => {
@@ -110,7 +110,7 @@ impl fmt::Display for SignaturePolicy {
 }
 
 impl Rule {
-    /// Indices of the principals that it names.
+    /// Returns the indices of the principals that the rule refers to.
     fn principals(&self) -> Vec<usize> {
         match self {
             Self::SignedBy(index) => vec![*index],
@@ -139,7 +139,7 @@ impl Rule {
     }
 }
 
-/// Which identities have been counted, and in which order they were.
+/// The identities counted so far, in the order of use.
 struct UsedIdentities {
     used: Vec<bool>,
     order: Vec<usize>,
@@ -154,6 +154,6 @@ impl UsedIdentities {
     fn give_back(&mut self, keep: usize) {
         self.order
             .drain(keep..)
-            .for_each(|place| self.used[place] = false);
+            .for_each(|position| self.used[position] = false);
     }
 }

@@ -1,4 +1,4 @@
-//! Which signatures a policy needs, and which it has: for operators who collect them.
+//! Reports the signatures that a policy has and still needs, for operators who collect them.
 
 use std::sync::Arc;
 
@@ -16,27 +16,28 @@ pub struct PolicyState {
     pub asks: Asks,
 }
 
-/// What a policy asks for.
+/// The requirements of a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asks {
     Signatures {
         /// The rule in words, like `1 of [Org1MSP.admin]`.
         rule: String,
-        /// Those of the signers that are one of its principals.
+        /// The signers that match one of the principals.
         signed: Vec<SignerName>,
-        /// Its principals that none of the signers is.
+        /// The principals that no signer matches.
         open: Vec<String>,
     },
     SubPolicies {
-        /// How many must hold; none for a rule without a meaning, which holds exactly when no sub-policy does.
+        /// The number of sub-policies that must be satisfied. `None` for an unknown rule, which is satisfied only if
+        /// none of the sub-policies is satisfied.
         needed: Option<usize>,
-        /// How many sub-groups there are; those without such a policy count and never hold.
+        /// The number of sub-groups, including those without such a policy, which count as unsatisfied.
         sub_groups: usize,
         parts: Vec<PolicyState>,
     },
 }
 
-/// A signer, for operators.
+/// A human-readable name of a signer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SignerName {
     /// The MSP of the signer.
@@ -73,7 +74,7 @@ impl std::fmt::Display for SignerName {
 }
 
 impl PolicyState {
-    /// The signers that count for the policy, or for one below it; each once.
+    /// Returns the distinct signers that count towards the policy or its sub-policies.
     pub fn signed(&self) -> Vec<SignerName> {
         let mut names = match &self.asks {
             Asks::Signatures { signed, .. } => signed.clone(),
@@ -84,7 +85,7 @@ impl PolicyState {
         names
     }
 
-    /// The principals whose signatures are still needed; each once, none when it is satisfied.
+    /// Returns the distinct principals whose signatures are still needed. Empty if the policy is satisfied.
     pub fn could_sign(&self) -> Vec<String> {
         if self.satisfied {
             return Vec::new();

@@ -32,26 +32,26 @@ pub struct PolicyTreeError {
     pub fault: PolicyFault,
 }
 
-/// What keeps a policy from compiling.
+/// The reason that a policy does not compile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyFault {
     /// The entry holds no policy.
     #[error("is empty")]
     Missing,
     /// Neither a signature nor an implicit meta policy.
-    #[error("has type {found}; only 1 (signature) and 3 (implicit meta) are known")]
+    #[error("has unsupported type {found}, expected 1 (signature) or 3 (implicit meta)")]
     Type { found: i32 },
     /// Its value does not decode.
-    #[error("does not decode")]
+    #[error("cannot be decoded")]
     Malformed,
     /// Only version 0 exists.
-    #[error("has version {found}, only 0 is known")]
+    #[error("has unsupported version {found}, expected 0")]
     Version { found: i32 },
-    /// A rule, at the top or below, has no alternative.
+    /// A rule at some level has no type.
     #[error("has an empty rule")]
     NoRule,
-    /// A rule names a principal that is not there.
-    #[error("names principal {index} of {principals}")]
+    /// A rule refers to a principal index that is out of range.
+    #[error("refers to principal {index}, but defines only {principals} principals")]
     Index { index: i32, principals: usize },
 }
 
@@ -61,13 +61,13 @@ impl PolicyTree {
         compile_group(ROOT, root, msps).map(|table| Self { table })
     }
 
-    /// The policy of this name, seen from the root: `/Channel/Orderer/Admins` or `Orderer/Admins`.
+    /// Returns the policy with this absolute or root-relative name: `/Channel/Orderer/Admins` or `Orderer/Admins`.
     pub fn get(&self, name: &str) -> Option<&Arc<Policy>> {
         find(&self.table, ROOT, name)
     }
 
-    /// The policy that `name` means in the group at `group` (such as `/Channel/Orderer`): absolute names start
-    /// at the root, relative ones at the group.
+    /// Resolves `name` in the group at `group` (such as `/Channel/Orderer`). Absolute names start at the root, and
+    /// relative names at the group.
     pub fn resolve(&self, group: &str, name: &str) -> Option<&Arc<Policy>> {
         if name.is_empty() || name.starts_with('/') {
             return self.get(name);
@@ -87,8 +87,8 @@ impl PolicyTree {
         self.table.values()
     }
 
-    /// The path of each policy that names an MSP ID which no organisation has, with that ID. Whoever adds an
-    /// organisation with this ID can sign for it.
+    /// Returns the path of each policy that names an MSP ID which no organisation has, with that ID. An organisation
+    /// added later with this ID could sign for the policy.
     pub fn unknown_msp_ids(&self) -> BTreeSet<(&str, &str)> {
         self.iter()
             .flat_map(|policy| {
@@ -98,8 +98,8 @@ impl PolicyTree {
             .collect()
     }
 
-    /// Implicit meta policies whose rule is none of ANY, ALL, MAJORITY. They must be refused at intake, and
-    /// taken as they are in a committed block (`docs/spec/rules.md` §9).
+    /// Returns the implicit meta policies whose rule is not ANY, ALL or MAJORITY. They must be rejected at intake, but
+    /// accepted in a committed block (`docs/spec/rules.md` §9).
     pub fn with_unknown_rule(&self) -> impl Iterator<Item = &Arc<Policy>> {
         self.iter()
             .filter(|policy| matches!(&policy.rule, Rule::ImplicitMeta(rule) if rule.is_unknown()))

@@ -69,31 +69,35 @@ fn every_spelling_of_the_grammar_is_read() {
 }
 
 #[test]
-fn what_is_no_rule_is_refused_with_its_place() {
+fn invalid_rule_is_rejected_with_its_column() {
     let cases = [
         ("or('A.admin')", 1, "unknown gate \"or\""),
         ("OR('A.admin'", 13, "expected , or ), found the end of the rule"),
-        ("OR()", 5, "a gate needs at least one"),
-        ("OutOf(1)", 8, "expected , behind the number, found ')'"),
-        ("OutOf(1,)", 10, "a gate needs at least one"),
-        ("OutOf(3, 'A.admin')", 20, "3 of 1 can never be met"),
+        ("OR()", 5, "a gate must contain at least one"),
+        ("OutOf(1)", 8, "expected ',' after the number, found ')'"),
+        ("OutOf(1,)", 10, "a gate must contain at least one"),
+        (
+            "OutOf(3, 'A.admin')",
+            20,
+            "a threshold of 3 out of 1 can never be satisfied",
+        ),
         ("OutOf(-1, 'A.admin')", 7, "expected a number, found '-'"),
         ("OutOf('+1', 'A.admin')", 7, "expected a number"),
         ("OutOf(4294967296, 'A.admin')", 7, "expected a number"),
         ("OR('A.boss')", 4, "principal \"A.boss\" does not end in"),
         ("OR('A.Admin')", 4, "does not end in"),
         ("OR('admin')", 4, "does not end in"),
-        ("OR('.admin')", 4, "MSP id \"\""),
-        ("OR('Org1_MSP.admin')", 4, "MSP id \"Org1_MSP\""),
-        ("OR('K\u{f6}ln.admin')", 4, "MSP id"),
-        ("OR('A.admin\")", 4, "a text with a quote at its end"),
+        ("OR('.admin')", 4, "MSP ID \"\""),
+        ("OR('Org1_MSP.admin')", 4, "MSP ID \"Org1_MSP\""),
+        ("OR('K\u{f6}ln.admin')", 4, "MSP ID"),
+        ("OR('A.admin\")", 4, "a closing quote"),
         ("OR(,)", 4, "expected a principal"),
         ("OR('A.admin',,)", 14, "expected a principal"),
         ("OR('A.admin' 'B.admin')", 14, "expected , or )"),
         ("OR('A.admin') x", 15, "expected the end of the rule, found 'x'"),
         ("'A.admin'", 1, "expected a gate such as OR(...), found '\\''"),
         ("", 1, "expected a gate"),
-        ("OR", 3, "expected ( behind the gate's name"),
+        ("OR", 3, "expected '(' after the gate name"),
         ("\u{e9}\u{e9}('A.admin')", 1, "unknown gate"),
     ];
     for (rule, column, text) in cases {
@@ -104,7 +108,7 @@ fn what_is_no_rule_is_refused_with_its_place() {
 }
 
 #[test]
-fn gates_nest_as_deep_as_a_node_can_read() {
+fn nesting_limit_matches_what_nodes_can_decode() {
     let nested = |depth: usize| format!("{}'A.peer'{}", "OR(".repeat(depth), ")".repeat(depth));
     let deepest = parse_policy("Signature", &nested(GATES_NESTED_MAX)).unwrap();
     assert!(SignaturePolicyEnvelope::decode(deepest.value).is_ok());
@@ -113,9 +117,9 @@ fn gates_nest_as_deep_as_a_node_can_read() {
 }
 
 #[test]
-fn of_a_long_rule_an_error_shows_what_stands_around_the_fault() {
+fn error_shows_excerpt_of_long_rule() {
     let deep = parse_signature(&"OR(".repeat(5000)).unwrap_err().to_string();
-    assert!(deep.starts_with("signature rule \"OR(OR(") && deep.contains("deeper than 32"));
+    assert!(deep.starts_with("signature rule \"OR(OR(") && deep.contains("more than 32 levels deep"));
     assert!(deep.len() < 300, "{} bytes", deep.len());
     let principals = |count: usize| "'Org1MSP.peer', ".repeat(count);
     let rule = format!("OR({}Wrong, {}'A.peer')", principals(50), principals(50));
@@ -167,7 +171,7 @@ fn policy_types_are_exact() {
 
 proptest! {
     #[test]
-    fn no_text_makes_parsing_panic(
+    fn arbitrary_text_never_panics(
         rule in r#"(AND|OR|OutOf|outof|\(|\)|,|'|"|`| |A\.admin|'B\.peer'|[0-9]|\PC){0,24}"#,
         kind in "Signature|ImplicitMeta|.{0,3}",
     ) {

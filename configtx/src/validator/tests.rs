@@ -22,7 +22,7 @@ fn propose(current: &Bundle, update: &ConfigUpdate) -> Result<Proposal, ProposeE
     propose_config_update(current, signed(update, &[&orderer_admin()]))
 }
 
-/// What commit says to a block of the config that `update` gives, after `change` to that config.
+/// Applies `change` to the config that results from `update`, and validates a block with that config.
 fn commit(
     current: &Bundle,
     update: &ConfigUpdate,
@@ -35,7 +35,7 @@ fn commit(
     validate(current, &block).map_err(|error| error.to_string())
 }
 
-/// An update that writes the orderer group anew, with `change` to it. Unchanged members are in both sets.
+/// An update that rewrites the orderer group with `change` applied. Unchanged members are in both sets.
 fn with_orderer_group(current: &Bundle, change: impl FnOnce(&mut ConfigGroup)) -> ConfigUpdate {
     let mut update = untouched(current);
     let orderer = root(current).groups["Orderer"].clone();
@@ -49,7 +49,7 @@ fn with_orderer_group(current: &Bundle, change: impl FnOnce(&mut ConfigGroup)) -
 }
 
 #[test]
-fn what_is_proposed_commits() {
+fn accepted_proposal_commits() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
     let proposed = propose(&current, &update).unwrap().bundle;
@@ -60,7 +60,7 @@ fn what_is_proposed_commits() {
 }
 
 #[test]
-fn a_config_that_is_not_what_its_update_gives_is_no_commit() {
+fn config_that_contradicts_its_update_fails_commit() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
     let error = commit(&current, &update, |config| config.sequence = 2).unwrap_err();
@@ -73,13 +73,13 @@ fn a_config_that_is_not_what_its_update_gives_is_no_commit() {
     });
     assert_eq!(
         error.unwrap_err(),
-        "config differs from what its last update gives in group /Channel/Orderer, value /Channel/Orderer/BatchSize, \
+        "config does not match the result of its last update in group /Channel/Orderer, value /Channel/Orderer/BatchSize, \
          value /Channel/Orderer/BatchTimeout"
     );
 }
 
 #[test]
-fn a_config_block_of_another_channel_or_without_update_is_no_commit() {
+fn wrong_channel_or_missing_update_fails_commit() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
     let data = signed(&update, &[&orderer_admin()]);
@@ -91,7 +91,7 @@ fn a_config_block_of_another_channel_or_without_update_is_no_commit() {
     let error = validate(&current, &config_block("raft-one", &config, data)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "config block is for channel raft-one, this is channel raft-three"
+        "config block is for channel raft-one, but this is channel raft-three"
     );
     let error = validate(&current, &config_block("raft-three", &config, Bytes::new())).unwrap_err();
     assert!(matches!(error, CommitError::Update(UpdateError::Channel { .. })));
@@ -102,7 +102,7 @@ fn a_config_block_of_another_channel_or_without_update_is_no_commit() {
 }
 
 #[test]
-fn what_would_be_lost_is_refused_at_intake_and_stands_in_a_block() {
+fn lost_element_fails_intake_but_commits() {
     let current = channel("raft-three");
     let mut update = untouched(&current);
     let policy = ConfigPolicy {
@@ -114,14 +114,14 @@ fn what_would_be_lost_is_refused_at_intake_and_stands_in_a_block() {
         .insert("Orphan".to_owned(), policy);
     assert_eq!(
         propose(&current, &update).unwrap_err().to_string(),
-        "policy /Channel/Orderer/Orphan would be lost: the write set adds it below a group that does not rise in \
-         version"
+        "policy /Channel/Orderer/Orphan would be lost: the write set adds it to a group whose version is not \
+         incremented"
     );
     assert!(commit(&current, &update, |_| {}).is_ok());
 }
 
 #[test]
-fn a_policy_with_an_unknown_rule_is_refused_at_intake_and_stands_in_a_block() {
+fn unknown_policy_rule_fails_intake_but_commits() {
     let current = channel("raft-three");
     let update = with_orderer_group(&current, |orderer| {
         let rule = ImplicitMetaPolicy {
@@ -140,13 +140,13 @@ fn a_policy_with_an_unknown_rule_is_refused_at_intake_and_stands_in_a_block() {
     });
     assert_eq!(
         propose(&current, &update).unwrap_err().to_string(),
-        "policy /Channel/Orderer/Odd has a rule other than ANY, ALL and MAJORITY"
+        "policy /Channel/Orderer/Odd has a rule other than ANY, ALL or MAJORITY"
     );
     assert!(commit(&current, &update, |_| {}).is_ok());
 }
 
 #[test]
-fn block_validation_may_not_go_by_intake_and_may_be_gone_in_a_block() {
+fn removing_block_validation_fails_intake_but_commits() {
     let current = channel("raft-three");
     let update = with_orderer_group(&current, |orderer| {
         orderer.policies.remove("BlockValidation");
@@ -179,19 +179,19 @@ fn with_odd_root(current: &Bundle) -> ConfigUpdate {
 }
 
 #[test]
-fn a_certificate_that_peers_cannot_read_is_refused_at_intake_unless_it_is_in_force() {
+fn only_new_unreadable_certificates_fail_intake() {
     let current = channel("raft-three");
     let update = with_odd_root(&current);
-    let told = propose(&current, &update).unwrap_err().to_string();
+    let error_text = propose(&current, &update).unwrap_err().to_string();
     let expected = "certificate CN=odd of /Channel/Orderer/OrdererOrg: its serial number is negative";
-    assert!(told.ends_with(expected), "{told}");
+    assert!(error_text.ends_with(expected), "{error_text}");
     let committed = commit(&current, &update, |_| {}).unwrap();
     let next = with_value(&committed, "BatchSize", &batch_size());
     assert!(propose(&committed, &next).is_ok());
 }
 
 #[test]
-fn capabilities_of_the_future_are_refused_at_both_ends() {
+fn unsupported_capabilities_fail_intake_and_commit() {
     let current = channel("raft-three");
     let mut update = with_value(&current, "Capabilities", &BatchSize::default());
     let value = written_orderer(&mut update)
@@ -205,16 +205,16 @@ fn capabilities_of_the_future_are_refused_at_both_ends() {
 }
 
 #[test]
-fn what_this_node_does_not_know_is_refused_at_intake() {
+fn unknown_field_fails_intake() {
     let current = channel("raft-three");
     let update = with_value(&current, "BatchSize", &batch_size());
-    // The write set once more, with nothing but field 99, a number: decoders join the two.
+    // Append a second write set that has only the integer field 99. Decoders merge the two.
     let strange = [&update.encode_to_vec()[..], &[0x1a, 3, 0x98, 0x06, 1]].concat();
     let data = crate::testing::signed_bytes(&strange, &[&orderer_admin()]);
     let error = propose_config_update(&current, data.clone()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "field 99 in config update/write_set is not known to this node, so it cannot compute the new config"
+        "cannot compute the new config: field 99 in config update/write_set is not recognised by this node"
     );
     let config = Update::read(data.clone())
         .unwrap()

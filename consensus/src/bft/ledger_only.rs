@@ -1,7 +1,6 @@
-//! What the log of a BFT member says about its votes, and the tools' view of it on a stopped node.
+//! Reads a BFT member's vote history from its log, and gives offline tools access to the log of a stopped node.
 //!
-//! Where *all* members are stopped and have the same blocks, they may begin new
-//! logs together, and vote at once.
+//! If *all* members are stopped and have the same blocks, they may start new logs together and vote immediately.
 
 use bytes::Bytes;
 use configtx::identity::{Certificate, HashFamily};
@@ -14,27 +13,26 @@ use super::proposal::Decision;
 use super::reach::LogReach;
 use super::records::Record;
 use crate::member::{Member, MemberIdentity};
-use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
-use crate::wal::EngineLog;
+use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
 use crate::wal::StoppedWal;
 use crate::wal::{EntryKind, Identity, LogEntry, LogState, LogWrite, Wal as _};
 
-/// What is known of the votes of a member.
+/// The vote history found in a member's log.
 #[derive(Clone, Debug, PartialEq)]
 pub enum VoteHistory {
-    /// All of them, oldest first.
+    /// The complete history, oldest first.
     Records(Vec<Record>),
-    /// There are none: the log is that of a raft channel, which this one was.
+    /// No votes: the log dates from when the channel used Raft.
     OtherType,
-    /// Those of a copied folder, whose original may have gone on.
+    /// The log was copied from another directory, and the original may contain later votes.
     Copy,
-    /// Nothing: there is no readable log, or it is from before the channel was removed.
+    /// Unknown: there is no readable log, or it predates the removal of the channel.
     Nothing,
 }
 
-/// Whether one of the `newest` blocks has a signature of `own` for which the log has no record. The log's engine cannot tell
-/// corruption at the end of its files from a crash during a write, and truncates there. A leftover Raft log has no
-/// records at all.
+/// Whether one of the `newest` blocks has a signature of `own` for which the log has no record. The log engine cannot
+/// distinguish corruption at the end of its files from a crash during a write, and truncates there. A leftover Raft log
+/// has no records at all.
 pub fn is_truncated(
     log: &LogState,
     own: &Member,
@@ -46,24 +44,25 @@ pub fn is_truncated(
         VoteHistory::OtherType => Vec::new(),
         VoteHistory::Copy | VoteHistory::Nothing => return false,
     };
-    // No block of the ledger is beyond the ledger.
+    // The blocks come from the ledger, so their sequences need no upper bound.
     let reach = LogReach::from_records(&records, u64::MAX);
     let mut blocks = newest.iter().rev();
     blocks.any(|block| reach.lacks_vote_for(block, own, &verify))
 }
 
-/// Records that a log lacks votes. The evidence may not be among the newest blocks at the next start.
+/// Returns the write that marks a log as incomplete. The mark is needed because the block that proves the loss may no
+/// longer be among the newest blocks at the next start.
 pub(super) fn mark_incomplete(id: ConsenterId) -> LogWrite {
     LogWrite {
         identity: Some(Identity::without_log(
             id,
-            "the log lacks votes that this member has signed".to_owned(),
+            "the log is missing votes that this member has signed".to_owned(),
         )),
         ..LogWrite::default()
     }
 }
 
-/// Reads a log.
+/// Returns the vote history in a log.
 pub fn kept(log: &LogState) -> VoteHistory {
     match &log.identity {
         None => return VoteHistory::Nothing,
@@ -80,7 +79,7 @@ pub fn kept(log: &LogState) -> VoteHistory {
         .map_or(VoteHistory::Nothing, VoteHistory::Records)
 }
 
-/// A raft log has blocks, changes of members, and empty entries.
+/// A Raft log contains blocks, membership changes and empty entries.
 fn is_of_raft(entry: &LogEntry) -> bool {
     let is_block = |data: &Bytes| Block::decode(data.clone()).is_ok_and(|block| block.header.is_some());
     entry.kind == EntryKind::ConfChange
@@ -88,14 +87,14 @@ fn is_of_raft(entry: &LogEntry) -> bool {
         || Record::decode(&entry.data).is_err() && is_block(&entry.data)
 }
 
-/// The index behind all that a log has, also of a former raft channel.
+/// Returns the index after the last entry of a log, including entries from a former Raft channel.
 pub(super) fn next_record(log: &LogState) -> u64 {
     let last = log.entries.last().map(|entry| entry.index);
     let covered = log.checkpoint.as_ref().map(|checkpoint| checkpoint.index);
     last.max(covered).unwrap_or(0) + 1
 }
 
-/// A new log, for a member that has promised nothing to anybody.
+/// Returns the write that starts a new log for a member that has never voted.
 pub(super) fn new_log(id: ConsenterId) -> LogWrite {
     LogWrite {
         identity: Some(Identity::new(id)),
@@ -104,18 +103,10 @@ pub(super) fn new_log(id: ConsenterId) -> LogWrite {
     }
 }
 
-/// The BFT logs of a stopped node; none if it has none.
+/// The BFT logs of a stopped node, if it has any.
 pub struct StoppedBft(pub StoppedWal);
 
-impl StoppedBft {
-    fn log(&self) -> Result<&EngineLog, String> {
-        match &*self.0 {
-            Some(Ok(log)) => Ok(log),
-            Some(Err(error)) => Err(format!("the log cannot be opened: {error}")),
-            None => Err("the node has no log".to_owned()),
-        }
-    }
-}
+const LOG_NAME: &str = "log";
 
 impl StoppedLog for StoppedBft {
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
@@ -129,37 +120,37 @@ impl StoppedLog for StoppedBft {
         };
         match kept(&log) {
             VoteHistory::Copy => LogCheck::Loss(
-                "the log of its votes is a copy: it votes again once the others have decided more blocks; if all \
-                 members were moved or restored, use `orderer ledger accept-copy`"
+                "the vote log is a copy: this member will resume voting once the other members have decided \
+                 more blocks; if all members were moved or restored, run `orderer ledger accept-copy`"
                     .to_owned(),
             ),
             VoteHistory::Nothing if lacks_votes(&log, end) => LogCheck::Note(
-                "this node is a consenter without a log of its votes: it votes again once the others have decided more \
-                 blocks"
+                "this node is a consenter without a vote log: it will resume voting once the other members \
+                 have decided more blocks"
                     .to_owned(),
             ),
             _ if lacks_votes(&log, end) => LogCheck::Loss(
-                "the newest records are missing in the log of its votes: it votes again once the others have decided \
-                 more blocks"
+                "the newest records are missing from the vote log: this member will resume voting once the \
+                 other members have decided more blocks"
                     .to_owned(),
             ),
             VoteHistory::Nothing | VoteHistory::OtherType => LogCheck::Good,
-            VoteHistory::Records(records) => judge_records(&records, end),
+            VoteHistory::Records(records) => check_records(&records, end),
         }
     }
 
-    fn accept_loss(&self, end: &LedgerEnd<'_>) -> Result<bool, String> {
-        let found = self.log()?.load(end.channel).map_err(|error| error.to_string())?;
+    fn accept_loss(&self, end: &LedgerEnd<'_>) -> Result<bool, RepairError> {
+        let found = open_log(&self.0, LOG_NAME)?.load(end.channel)?;
         if !lacks_votes(&found, end) {
             return Ok(false);
         }
         self.begin_anew(end).map(|_| true)
     }
 
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, String> {
-        let log = self.log()?;
-        let own = end.own.ok_or("this node is not a consenter")?;
-        let found = log.load(end.channel).map_err(|error| error.to_string())?;
+    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
+        let log = open_log(&self.0, LOG_NAME)?;
+        let own = end.own.ok_or(RepairError::NotMember)?;
+        let found = log.load(end.channel)?;
         let decided = last_decision(end);
         let next = decided.latest_sequence + 1;
         let begins = LogEntry {
@@ -172,16 +163,18 @@ impl StoppedLog for StoppedBft {
             entries: vec![begins],
             ..new_log(own.id)
         };
-        let written = log.write(&[(end.channel.clone(), write)]);
-        written.map_err(|error| error.to_string())?;
+        log.write(&[(end.channel.clone(), write)])?;
         Ok(next)
     }
 
     /// The engine accepts a copy for all channels of the node.
-    fn accept_copy(&self) -> Result<Vec<ChannelId>, String> {
+    fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError> {
         match &*self.0 {
-            Some(Ok(log)) => log.accept_copy().map_err(|error| error.to_string()),
-            Some(Err(error)) => Err(format!("the log cannot be opened: {error}")),
+            Some(Ok(log)) => log.accept_copy().map_err(RepairError::Log),
+            Some(Err(error)) => Err(RepairError::Open {
+                name: LOG_NAME,
+                source: error.clone(),
+            }),
             None => Ok(Vec::new()),
         }
     }
@@ -198,12 +191,13 @@ fn lacks_votes(log: &LogState, end: &LedgerEnd<'_>) -> bool {
     }
 }
 
-/// Whether the log was found to be unreadable or incomplete. That is evidence of votes, whatever blocks there are.
+/// Whether the log was marked as unreadable or incomplete. That is evidence of votes, regardless of the ledger's
+/// contents.
 pub(super) fn is_marked_lost(log: &LogState) -> bool {
     log.identity.as_ref().is_some_and(|own| own.lost.is_some())
 }
 
-/// Tries both hash families, since only the signer's MSP names the right one.
+/// Tries both hash families, because only the signer's MSP specifies which one applies.
 fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
     Certificate::from_pem(&signer.certificate).is_ok_and(|certificate| {
         let mut families = [HashFamily::Sha2, HashFamily::Sha3].into_iter();
@@ -211,8 +205,8 @@ fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u
     })
 }
 
-/// The ledger may be behind the log, and never for long.
-fn judge_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
+/// Compares the log records with the ledger. The ledger may temporarily be behind the log.
+fn check_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
     let voted = records.iter().filter_map(|record| match record {
         Record::Proposed { pre_prepare, .. } => Some(pre_prepare.seq),
         Record::Commit(commit) => Some(commit.seq),
@@ -222,8 +216,8 @@ fn judge_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
     let (voted, decided) = (voted.max().unwrap_or(0), last_decision(end).latest_sequence);
     if voted > decided.saturating_add(1) {
         return LogCheck::Note(format!(
-            "this member has voted for sequence {voted}, and its ledger ends with {decided}: it fetches the missing blocks \
-             from the others"
+            "this member has voted for sequence {voted}, but its ledger ends at sequence {decided}: it will \
+             fetch the missing blocks from other members"
         ));
     }
     LogCheck::Good
@@ -251,6 +245,7 @@ mod tests {
     use crate::bft::proposal::into_block;
     use crate::bft::testing::{TestKeys, config, decide, genesis, raft_config};
     use crate::support::Keys as _;
+    use crate::wal::EngineLog;
     use crate::wal::{HardState, RetiredLogOrigin, Wal};
 
     const OWN: ConsenterId = ConsenterId(3);
@@ -271,7 +266,7 @@ mod tests {
         }
     }
 
-    /// What a log says after these writes.
+    /// Returns the state of a log after these writes.
     fn written(writes: impl IntoIterator<Item = LogWrite>) -> LogState {
         let mut log = LogState::default();
         writes.into_iter().for_each(|write| log.apply(&write));
@@ -286,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_count_unless_they_are_a_copy_or_from_before_a_removal() {
+    fn copied_or_retired_log_has_no_usable_votes() {
         assert_eq!(kept(&LogState::default()), VoteHistory::Nothing);
         let log = written([votes()]);
         assert_eq!(kept(&log), VoteHistory::Records(vec![commit(7)]));
@@ -301,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_cut_off_where_blocks_have_later_signatures_of_its_member() {
+    fn later_own_signature_reveals_truncated_log() {
         let first = decide(&genesis(), "a", &[1, 2, 3]);
         let second = decide(&first, "b", &[2, 3, 1]);
         let third = decide(&second, "c", &[1, 2, 4]);
@@ -354,11 +349,11 @@ mod tests {
             members: &members,
             own: members.first(),
         };
-        assert_eq!(StoppedBft(Some(log).into()).begin_anew(&end), Ok(1));
+        assert_eq!(StoppedBft(Some(log).into()).begin_anew(&end).unwrap(), 1);
     }
 
     #[test]
-    fn the_log_of_a_raft_channel_is_told_from_one_that_is_lost() {
+    fn raft_log_is_distinguished_from_lost_log() {
         let block = next(BlockNumber(5), &[1; 32], vec![Bytes::from_static(b"x")]);
         let raft = LogWrite {
             hard_state: Some(HardState {
@@ -379,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_that_is_removed_leaves_its_votes_and_one_that_returns_does_not_count_them() {
+    fn removed_channel_keeps_votes_but_rejoin_ignores_them() {
         let folder = tempfile::tempdir().unwrap();
         let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap")).unwrap();
         let channel = ChannelId::parse("ch").unwrap();

@@ -1,12 +1,14 @@
-//! Requests of this node's clients that are in blocks. A client that brings one again is told so; one whose envelope came
-//! here later than into a block is not, since it has done nothing wrong (`docs/spec/bft.md` §3.2).
+//! Requests from this node's clients that are already in blocks. A client that resubmits such a request gets an error.
+//! If an envelope was ordered before it first reached this node, the client gets no error, because the client is not at
+//! fault (`docs/spec/bft.md` §3.2).
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use super::request::RequestId;
+use crate::shell::lock;
 
-/// Programs read this text.
+/// Clients match on this text.
 pub(super) const ALREADY_PROCESSED: &str = "failed to submit request: request already processed";
 
 const REMEMBERED_MAX: usize = 16_384;
@@ -17,13 +19,13 @@ pub(super) struct OrderedRequests(Mutex<RecentRequests>);
 #[derive(Debug, Default)]
 struct RecentRequests {
     known: BTreeSet<RequestId>,
-    /// The oldest first.
+    /// Oldest first.
     order: VecDeque<RequestId>,
 }
 
 impl OrderedRequests {
     pub(super) fn add(&self, request: RequestId) {
-        let mut remembered = self.lock();
+        let mut remembered = lock(&self.0);
         if !remembered.known.insert(request) {
             return;
         }
@@ -36,12 +38,7 @@ impl OrderedRequests {
     }
 
     pub(super) fn contains(&self, request: &RequestId) -> bool {
-        self.lock().known.contains(request)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, RecentRequests> {
-        // It is whole between any two of its changes.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).known.contains(request)
     }
 }
 
@@ -56,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_requests_are_remembered() {
+    fn most_recent_requests_are_remembered() {
         let ordered = OrderedRequests::default();
         for number in 0..=REMEMBERED_MAX {
             ordered.add(request(number));

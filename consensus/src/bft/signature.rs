@@ -14,9 +14,28 @@ use crate::bft::options::BftConfig;
 use crate::bft::proposal::{self, Decision};
 use crate::support::Keys;
 
-/// Signs the block that a proposal becomes. `nonce` must be new for each signature. None while the HSM fails.
+/// Why a block signature or signed view data is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SignatureError {
+    #[error("block signature is from consenter {0}, not from the sender")]
+    NotFromSender(u64),
+    #[error("cannot decode the signed parts of the block signature")]
+    Malformed,
+    #[error("the signer id in the block signature does not match the sender")]
+    SignerMismatch,
+    #[error("block signature is for a different block")]
+    WrongBlock,
+    #[error("signer {0} is not a member")]
+    NotMember(ConsenterId),
+    #[error("signature of consenter {0} is not valid")]
+    Invalid(ConsenterId),
+    #[error("cannot decode view data: {0}")]
+    ViewData(#[from] prost::DecodeError),
+}
+
+/// Signs the block for a proposal. `nonce` must be unique for each signature. Returns `None` if the HSM fails.
 ///
-/// The proposal must have been checked: of another one the signature is worth nothing.
+/// The proposal must have been validated; otherwise the signature is meaningless.
 pub fn sign_block(
     proposal: &Proposal,
     own: ConsenterId,
@@ -24,7 +43,7 @@ pub fn sign_block(
     keys: &dyn Keys,
 ) -> Option<Signature> {
     let header = IdentifierHeader {
-        // Configs have ids of 32 bits.
+        // Consenter ids in a config are 32-bit.
         identifier: u32::try_from(own.0).unwrap_or(u32::MAX),
         nonce: Bytes::copy_from_slice(&nonce),
     };
@@ -41,40 +60,37 @@ pub fn sign_block(
 }
 
 /// Checks the signature of a Commit, or of a last decision.
-///
-/// # Errors
-/// In words.
 pub fn check_block_signature(
     signature: &Signature,
     sender: ConsenterId,
     proposal: &Proposal,
     config: &BftConfig,
     keys: &dyn Keys,
-) -> Result<(), String> {
+) -> Result<(), SignatureError> {
     let signer = signature.signer;
     if signer != sender.0 {
-        return Err(format!("block signature is of consenter {signer}"));
+        return Err(SignatureError::NotFromSender(signer));
     }
-    let covered =
-        SignedMessage::read(&signature.msg).ok_or("signed parts of the block signature do not decode")?;
+    let covered = SignedMessage::read(&signature.msg).ok_or(SignatureError::Malformed)?;
     if covered.identifier() != Some(signer) {
-        return Err("block signature names another signer".to_owned());
+        return Err(SignatureError::SignerMismatch);
     }
     let is_of_proposal = covered.block_header == proposal.header
         && proposal::signed_value(proposal).is_ok_and(|value| value == covered.orderer_metadata);
     if !is_of_proposal {
-        return Err("block signature is of another block".to_owned());
+        return Err(SignatureError::WrongBlock);
     }
     check(sender, &covered.message(), &signature.value, config, keys)
 }
 
-/// The view that a block signature was made for, if it says so.
+/// Returns the view that a block signature was created for, if its nonce encodes one.
 pub(super) fn made_for(signature: &Signature) -> Option<u64> {
     let header = SignedMessage::read(&signature.msg)?.identifier_header;
     bft::made_for(&IdentifierHeader::decode(header).ok()?.nonce)
 }
 
-/// How many members have a valid signature among those of a decision, all made for one view.
+/// Counts the distinct members with a valid signature in a decision. Only signatures created for the same view count
+/// together.
 pub fn distinct_valid(decision: &Decision, config: &BftConfig, keys: &dyn Keys) -> usize {
     let mut signers = BTreeMap::new();
     for signature in &decision.signatures {
@@ -90,7 +106,7 @@ pub fn distinct_valid(decision: &Decision, config: &BftConfig, keys: &dyn Keys) 
     together.iter().map(Vec::len).max().unwrap_or(0)
 }
 
-/// None while the HSM fails.
+/// Signs view data. Returns `None` if the HSM fails.
 pub fn sign_view_data(data: &ViewData, own: ConsenterId, keys: &dyn Keys) -> Option<SignedViewData> {
     let raw_view_data = Bytes::from(data.encode_to_vec());
     Some(SignedViewData {
@@ -101,14 +117,11 @@ pub fn sign_view_data(data: &ViewData, own: ConsenterId, keys: &dyn Keys) -> Opt
 }
 
 /// Checks that view data is signed by the member that it names, and decodes it.
-///
-/// # Errors
-/// In words.
 pub fn check_view_data(
     signed: &SignedViewData,
     config: &BftConfig,
     keys: &dyn Keys,
-) -> Result<ViewData, String> {
+) -> Result<ViewData, SignatureError> {
     check(
         ConsenterId(signed.signer),
         &signed.raw_view_data,
@@ -119,10 +132,9 @@ pub fn check_view_data(
     read_view_data(signed)
 }
 
-/// The same without the signature.
-pub(super) fn read_view_data(signed: &SignedViewData) -> Result<ViewData, String> {
-    let data = ViewData::decode(signed.raw_view_data.clone());
-    data.map_err(|error| format!("view data does not decode: {error}"))
+/// Decodes view data without verifying its signature.
+pub(super) fn read_view_data(signed: &SignedViewData) -> Result<ViewData, SignatureError> {
+    Ok(ViewData::decode(signed.raw_view_data.clone())?)
 }
 
 fn check(
@@ -131,17 +143,17 @@ fn check(
     signature: &[u8],
     config: &BftConfig,
     keys: &dyn Keys,
-) -> Result<(), String> {
+) -> Result<(), SignatureError> {
     let identity = config.member(signer).and_then(|member| member.identity.as_ref());
-    let identity = identity.ok_or_else(|| format!("signer {signer} is not a member"))?;
+    let identity = identity.ok_or(SignatureError::NotMember(signer))?;
     if keys.verify(identity, message, signature) {
         Ok(())
     } else {
-        Err(format!("signature of consenter {signer} is not valid"))
+        Err(SignatureError::Invalid(signer))
     }
 }
 
-/// A block signature as a stored block has it; none if its parts do not decode.
+/// Converts a block signature to its stored form. Returns `None` if it cannot be decoded.
 pub(super) fn to_stored(signature: &Signature) -> Option<MetadataSignature> {
     Some(MetadataSignature {
         signature_header: Bytes::new(),
@@ -150,7 +162,7 @@ pub(super) fn to_stored(signature: &Signature) -> Option<MetadataSignature> {
     })
 }
 
-/// The same back, for the block's header and the signed value of its slot 0.
+/// The inverse of `to_stored`, given the block's header and the signed value of its slot 0.
 pub(super) fn from_stored(
     stored: MetadataSignature,
     block_header: &Bytes,
@@ -168,10 +180,10 @@ pub(super) fn from_stored(
     })
 }
 
-/// What a block signature covers: `Signature.msg`.
+/// The data that a block signature covers: `Signature.msg`.
 struct SignedMessage {
     identifier_header: Bytes,
-    /// In DER.
+    /// DER-encoded.
     block_header: Bytes,
     orderer_metadata: Bytes,
 }

@@ -53,7 +53,9 @@ pub(super) fn open(
     }
     let (core, first) = open_core("raft", || RaftCore::open(start))?.map_err(|error| match error {
         OpenError::LostLog { reason } => HandleChainError::LostLog { reason },
-        OpenError::Unusable { reason } => HandleChainError::Unusable { reason },
+        OpenError::Unusable { reason } => HandleChainError::Unusable {
+            reason: reason.to_string(),
+        },
     })?;
     let protocol = RaftProtocol {
         intake: watch::Sender::new(core.intake()),
@@ -89,7 +91,7 @@ impl RaftProtocol {
         Err(EnqueueError::NoLeader { reason })
     }
 
-    /// Returns once there was no leader for the time that a submission may wait.
+    /// Returns once the channel has been leaderless for the submission timeout.
     async fn leader_lost(&self, intake: &mut watch::Receiver<Intake>) -> EnqueueError {
         loop {
             let lost = intake.wait_for(|intake| matches!(intake, Intake::NoLeader { .. }));

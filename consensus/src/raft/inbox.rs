@@ -1,8 +1,8 @@
 //! The chain's inbox: messages of other consenters, bounded by bytes for each kind.
 //!
-//! Small urgent messages (heartbeats, votes, responses) never wait behind entries, nor entries behind envelopes. Each
-//! kind stays in order, since raft treats entries out of order as lost. Senders repeat dropped messages, except
-//! envelopes without a mark: their senders wait for room.
+//! Small urgent messages (heartbeats, votes, responses) are never queued behind entries, and entries are never queued
+//! behind envelopes. Each kind stays in order, because raft treats out-of-order entries as lost. Senders retransmit
+//! dropped messages, except for unmarked envelopes, whose senders wait for capacity instead.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -14,18 +14,18 @@ use tokio::sync::Notify;
 use crate::chain::ReceiveError;
 use crate::transport::ClusterMessage;
 
-/// Most bytes of queued urgent messages.
+/// Maximum bytes of queued urgent messages.
 const URGENT_BYTES_MAX: usize = 1 << 20;
-/// Most bytes of queued entries and snapshots. One larger message is accepted alone.
+/// Maximum bytes of queued entries and snapshots. An empty queue accepts a larger message.
 const ENTRIES_BYTES_MAX: usize = 32 << 20;
-/// Most bytes of queued envelopes per sender: as many as a sender forwards before some of them are ordered.
+/// Maximum bytes of queued envelopes per sender. Matches the sender's limit on forwarded envelopes in flight.
 const SUBMITTED_BYTES_MAX: usize = 32 << 20;
-/// Most bytes of queued envelopes without a mark, from all senders.
+/// Maximum bytes of queued unmarked envelopes, across all senders.
 const UNMARKED_BYTES_MAX: usize = 8 << 20;
 /// Added to the size of each message.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
-/// Most bytes of entries taken at once, and most envelopes.
+/// Maximum entry bytes and envelope count per read.
 const ENTRIES_TAKEN_BYTES: usize = 1 << 20;
 const SUBMITTED_TAKEN_MAX: usize = 256;
 
@@ -37,12 +37,12 @@ const TYPE_FIELD: u8 = 0x08;
 
 pub(super) type InboxMessage = (ConsenterId, ClusterMessage);
 
-/// Shared by the chain, which puts messages in, and the driver, which takes them out.
+/// Message queue from the chain to its driver.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     waiting: Mutex<Queues>,
     arrived: Notify,
-    /// There may be room again for envelopes without a mark.
+    /// Notified when capacity for unmarked envelopes may be available.
     emptied: Notify,
 }
 
@@ -51,7 +51,7 @@ struct Queues {
     urgent: Queue,
     entries: Queue,
     submitted: Queue,
-    /// Of the envelopes in `submitted`, by sender.
+    /// Bytes in `submitted`, by sender.
     submitted_bytes: BTreeMap<ConsenterId, usize>,
     /// Envelopes without a mark.
     unmarked: Queue,
@@ -97,7 +97,7 @@ impl Inbox {
     ) -> Result<(), ReceiveError> {
         loop {
             let mut emptied = pin!(self.emptied.notified());
-            emptied.as_mut().enable(); // before the look, or a take in between would be missed
+            emptied.as_mut().enable(); // register before checking, so that no wakeup is missed
             match self.put(from, message.clone()) {
                 Err(ReceiveError::Full) => emptied.await,
                 done => return done,
@@ -112,7 +112,8 @@ impl Inbox {
         }
     }
 
-    /// Moves all urgent messages and some of the others to `taken`; envelopes without a mark only if they are `wanted`.
+    /// Moves all urgent messages and a batch of the other messages to `taken`. Unmarked envelopes are included only if
+    /// `wanted` is true.
     pub(super) fn take(&self, taken: &mut Vec<InboxMessage>, wanted: bool) {
         let mut waiting = self.lock();
         let waiting = &mut *waiting;
@@ -154,7 +155,7 @@ impl Inbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queues> {
-        // Counts could only be off after a panic in here, where nothing panics.
+        // Poisoning is ignored: no code that holds this lock can panic.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -265,7 +266,7 @@ mod tests {
     const TWO: ConsenterId = ConsenterId(2);
 
     #[test]
-    fn what_is_urgent_overtakes_and_envelopes_come_last() {
+    fn urgent_messages_come_first_and_envelopes_last() {
         let inbox = Inbox::default();
         let sent = [
             submit(10, Some(MARK)),
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_kind_drops_its_own_messages_and_no_others() {
+    fn full_queue_drops_only_its_own_kind() {
         let inbox = Inbox::default();
         inbox.put(ONE, consensus(APPEND, 2 * ENTRIES_BYTES_MAX)).unwrap();
         assert_eq!(inbox.put(TWO, consensus(APPEND, 1)), Err(ReceiveError::Full));
@@ -305,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_taken_a_part_at_a_time() {
+    fn entries_are_read_in_bounded_batches() {
         let inbox = Inbox::default();
         for _ in 0..5 {
             inbox.put(ONE, consensus(APPEND, 1 << 19)).unwrap();
@@ -316,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_brings_an_envelope_without_a_mark_waits_for_room() {
+    fn sender_of_unmarked_envelope_waits_for_capacity() {
         let inbox = Inbox::default();
         inbox.put(ONE, submit(UNMARKED_BYTES_MAX, None)).unwrap();
         let mut late = Box::pin(inbox.put_when_room(TWO, submit(10, None)));
@@ -331,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_inbox_says_so() {
+    fn closed_inbox_rejects_messages() {
         let inbox = Inbox::default();
         inbox.put(ONE, consensus(8, 1)).unwrap();
         inbox.close();

@@ -1,69 +1,65 @@
-//! The raft log of a member of which only the blocks are there: those that other software ordered, and the question
-//! whether a log fits the blocks.
+//! Creates a Raft log for a member that has only blocks, such as blocks ordered by other software, and checks whether a
+//! log matches a ledger.
 //!
-//! When *all* members of a channel are stopped, have the same blocks, and none of their old logs is used any more, they may
-//! begin a new log together: one that holds nothing but a checkpoint with the newest block. The rules of
-//! `docs/adr/017-a-member-that-lost-its-log-only-follows.md` guard against the promises of an old log; here there are no
-//! other members left that could count on one.
+//! When *all* members of a channel are stopped, have the same blocks, and never use their old logs again, they may
+//! start new logs that contain only a checkpoint with the latest block. The rules in
+//! `docs/adr/017-a-member-that-lost-its-log-only-follows.md` protect members that rely on an old log, and in this case
+//! there are none.
 //!
-//! The new log begins above whatever the old ones held: its checkpoint has the raft index that the newest block names,
-//! plus [`GAP`], and the same number as term. A leader's first entry takes an index, so an old log has fewer terms than
-//! entries but for elections that nobody won. A member that is started with its old log by mistake therefore can be
-//! elected by nobody, and takes the new checkpoint as that of a leader far ahead.
+//! The new log starts above all old logs: its checkpoint's index and term are both the latest block's Raft index plus
+//! [`GAP`]. Each leader's first entry uses an index, so an old log has fewer terms than entries, apart from failed
+//! elections. A member started with its old log by mistake therefore cannot be elected, and installs the new checkpoint
+//! like any lagging follower.
 
-use bytes::Bytes;
-use prost::Message as _;
-use protos::block::METADATA_SLOTS;
+use std::sync::Arc;
+
 use protos::wire::common::Block;
 use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::core::{Tip, find_loss};
+use super::error::StateError;
 use super::members::block_metadata;
 use super::opening::tip_of;
-use crate::stopped::{LedgerEnd, LogCheck, StoppedLog};
-use crate::wal::EngineLog;
-use crate::wal::StoppedWal;
-use crate::wal::{Checkpoint, HardState, Identity, LogError, LogState, LogWrite, MembersAt, Wal};
+use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
+use crate::wal::{Checkpoint, HardState, Identity, LogState, LogWrite, MembersAt, StoppedWal, Wal};
 
-/// How far above the newest block's raft index a new log begins.
+/// Offset of a new log's first index from the newest block's raft index.
 pub const GAP: u64 = 1 << 20;
 
-/// Replaces what `log` has of `channel` by a log that begins with `newest`, for the member `id`. `metadata` is what the
-/// newest block that says anything says. Answers the index it begins with.
+/// Replaces the log of `channel` with a log for member `id` that starts at block `newest`. `metadata` is the latest
+/// Raft metadata in the ledger. Returns the first index.
 pub fn begin_anew(
     log: &dyn Wal,
     channel: &ChannelId,
     id: ConsenterId,
     newest: &Block,
     metadata: &BlockMetadata,
-) -> Result<u64, LogError> {
-    let write = new_log(id, newest, metadata).ok_or_else(|| LogError {
-        reason: "the newest block has no header".to_owned(),
-        is_disk_full: false,
-        is_in_use: false,
-        is_corrupt: false,
-    })?;
+) -> Result<u64, RepairError> {
+    let tip = tip_at(newest.clone(), metadata.clone()).map_err(unusable_ledger)?;
+    let write = new_log(id, &tip);
     let index = write.members.as_ref().map_or(0, |members| members.index);
     log.write(&[(channel.clone(), write)])?;
     Ok(index)
 }
+
+const LOG_NAME: &str = "raft log";
 
 /// The Raft logs of a stopped node.
 pub struct StoppedRaft(pub StoppedWal);
 
 impl StoppedLog for StoppedRaft {
     fn judge(&self, end: &LedgerEnd<'_>) -> LogCheck {
-        let log = match &*self.0 {
-            None => return without_log(end),
-            Some(Err(error)) => return LogCheck::Loss(cannot_open(error)),
-            Some(Ok(log)) => log.load(end.channel),
+        let log = match open_log(&self.0, LOG_NAME) {
+            Err(RepairError::NoLog { .. }) => return without_log(end),
+            Err(error) => return LogCheck::Loss(error.to_string()),
+            Ok(log) => log.load(end.channel),
         };
         let (log, metadata) = match (log, block_metadata(end.metadata, end.members.len())) {
             (Ok(log), _) if log == LogState::default() => return without_log(end),
             (Ok(log), Ok(metadata)) => (log, metadata),
             (Err(error), _) => return LogCheck::Loss(error.to_string()),
-            (_, Err(reason)) => return LogCheck::Loss(reason),
+            (_, Err(error)) => return LogCheck::Loss(error.to_string()),
         };
         match (
             loss_of(&log, end.newest.clone(), metadata),
@@ -72,35 +68,28 @@ impl StoppedLog for StoppedRaft {
         ) {
             (Some(reason), _, _) => LogCheck::Loss(reason),
             (None, Some(identity), Some(own)) if identity.id != own.id => LogCheck::Note(format!(
-                "the raft log belongs to member {}, and by the newest config this node is member {}: it starts a new \
-                 log",
+                "the raft log belongs to member {}, but this node is member {} in the latest config: the \
+                 node will start a new log",
                 identity.id, own.id
             )),
             _ => LogCheck::Good,
         }
     }
 
-    fn accept_copy(&self) -> Result<Vec<ChannelId>, String> {
-        self.log()?.accept_copy().map_err(|error| error.to_string())
+    fn accept_copy(&self) -> Result<Vec<ChannelId>, RepairError> {
+        Ok(open_log(&self.0, LOG_NAME)?.accept_copy()?)
     }
 
-    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, String> {
-        let log = self.log()?;
-        let own = end.own.ok_or("this node is not a consenter")?;
-        let metadata = block_metadata(end.metadata, end.members.len())?;
-        let begun = begin_anew(log, end.channel, own.id, end.newest, &metadata);
-        begun.map_err(|error| error.to_string())
+    fn begin_anew(&self, end: &LedgerEnd<'_>) -> Result<u64, RepairError> {
+        let log = open_log(&self.0, LOG_NAME)?;
+        let own = end.own.ok_or(RepairError::NotMember)?;
+        let metadata = block_metadata(end.metadata, end.members.len()).map_err(unusable_ledger)?;
+        begin_anew(log, end.channel, own.id, end.newest, &metadata)
     }
 }
 
-impl StoppedRaft {
-    fn log(&self) -> Result<&EngineLog, String> {
-        match &*self.0 {
-            Some(Ok(log)) => Ok(log),
-            Some(Err(error)) => Err(cannot_open(error)),
-            None => Err("the node has no raft log".to_owned()),
-        }
-    }
+fn unusable_ledger(error: StateError) -> RepairError {
+    RepairError::Ledger(Arc::new(error))
 }
 
 fn without_log(end: &LedgerEnd<'_>) -> LogCheck {
@@ -108,24 +97,21 @@ fn without_log(end: &LedgerEnd<'_>) -> LogCheck {
         return LogCheck::Good;
     }
     let then = if end.members.len() == 1 {
-        "the only one, so it orders nothing until an operator has vouched for its blocks"
+        "as the only consenter, it will not order transactions until an operator confirms that its ledger is up to date"
     } else {
-        "it does not vote until it has the leader's log"
+        "it will not vote until it has replicated the leader's log"
     };
     LogCheck::Note(format!(
-        "this node is a consenter without a raft log of the channel: {then}"
+        "this node is a consenter but has no raft log for the channel: {then}"
     ))
 }
 
-fn cannot_open(error: &LogError) -> String {
-    format!("the raft log cannot be opened: {error}")
-}
-
-fn new_log(id: ConsenterId, newest: &Block, metadata: &BlockMetadata) -> Option<LogWrite> {
-    let block_number = BlockNumber(newest.header.as_ref()?.number);
+/// The write that replaces a log by one that starts after `tip`.
+pub(super) fn new_log(id: ConsenterId, tip: &Tip) -> LogWrite {
+    let metadata = &tip.metadata;
     let index = metadata.raft_index.saturating_add(GAP);
     let voters: Vec<_> = metadata.consenter_ids.iter().copied().map(ConsenterId).collect();
-    Some(LogWrite {
+    LogWrite {
         identity: Some(Identity::new(id)),
         hard_state: Some(HardState {
             term: index,
@@ -140,32 +126,29 @@ fn new_log(id: ConsenterId, newest: &Block, metadata: &BlockMetadata) -> Option<
             index,
             term: index,
             voters,
-            block_number,
-            block: entry(newest),
+            block_number: tip.number,
+            block: tip.entry.clone(),
         }),
         resets: true,
         ..LogWrite::default()
-    })
-}
-
-/// A block as the entry of a log has it.
-fn entry(block: &Block) -> Bytes {
-    let mut block = block.clone();
-    block.metadata.get_or_insert_default().metadata = vec![Bytes::new(); METADATA_SLOTS];
-    block.encode_to_vec().into()
-}
-
-/// What shows that part of `log` is gone, where `newest` is the newest block of the ledger and `metadata` what it, or the
-/// newest before it that says anything, says. None where the log is whole, or there never was one.
-pub fn loss_of(log: &LogState, newest: Block, metadata: BlockMetadata) -> Option<String> {
-    let number = newest.header.as_ref().map_or(0, |header| header.number);
-    match tip_of(BlockNumber(number), newest, metadata) {
-        Ok(tip) => loss(log, &tip),
-        Err(reason) => Some(reason),
     }
 }
 
-/// The same, where the tip is known.
+fn tip_at(newest: Block, metadata: BlockMetadata) -> Result<Tip, StateError> {
+    let number = newest.header.as_ref().map_or(0, |header| header.number);
+    tip_of(BlockNumber(number), newest, metadata)
+}
+
+/// Returns evidence that part of `log` is lost, or `None` if the log is complete or never existed. `newest` is the
+/// ledger's latest block and `metadata` its latest Raft metadata.
+pub fn loss_of(log: &LogState, newest: Block, metadata: BlockMetadata) -> Option<String> {
+    match tip_at(newest, metadata) {
+        Ok(tip) => loss(log, &tip),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
+/// Like `loss_of`, for a known tip.
 pub(super) fn loss(log: &LogState, tip: &Tip) -> Option<String> {
     let identity = log.identity.as_ref()?;
     identity.lost.clone().or_else(|| find_loss(log, identity, tip))
@@ -173,9 +156,11 @@ pub(super) fn loss(log: &LogState, tip: &Tip) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use protos::block::next;
 
     use super::*;
+    use crate::wal::EngineLog;
 
     fn metadata(raft_index: u64) -> BlockMetadata {
         BlockMetadata {
@@ -203,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_log_begins_above_the_old_one_and_nothing_of_it_is_lost() {
+    fn new_log_starts_above_old_log_and_is_complete() {
         let log = begun();
         let checkpoint = log.checkpoint.clone().unwrap();
         assert_eq!((checkpoint.index, checkpoint.term), (20 + GAP, 20 + GAP));
@@ -214,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_lacks_what_the_ledger_has_is_told_from_none() {
+    fn log_behind_ledger_is_distinguished_from_missing_log() {
         let mut log = begun();
         log.checkpoint = None;
         assert!(loss_of(&log, block(), metadata(20)).is_some());

@@ -1,31 +1,24 @@
-//! The consenters of raft channels, in terms that all consensus types share.
+//! Exposes the consenters of Raft channels through the type-independent `Membership` trait.
 
 use configtx::consensus_metadata::RaftMetadata;
 use configtx::{Bundle, Severity};
+use protos::BlockNumber;
 use protos::wire::etcdraft::{BlockMetadata, Consenter};
-use protos::{BlockNumber, ConsenterId};
 
-use super::block_metadata::{first_block_metadata, read};
+use super::block_metadata::{consenter_ids, first_block_metadata, read};
+use super::error::StateError;
 use super::validator::RaftValidator;
 use crate::consenter::ConsenterMetadata;
 use crate::member::{Member, Membership};
 
 impl Membership for RaftValidator {
     fn members(&self, config: &Bundle, metadata: &ConsenterMetadata) -> Result<Option<Vec<Member>>, String> {
-        let consenters = consenters(config)?;
-        let BlockMetadata { consenter_ids, .. } = block_metadata(metadata, consenters.len())?;
-        if consenter_ids.len() != consenters.len() {
-            let (ids, members) = (consenter_ids.len(), consenters.len());
-            return Err(format!(
-                "the config has {members} consenters, but the blocks have ids for {ids}"
-            ));
-        }
-        let members = consenter_ids.into_iter().zip(&consenters);
-        let members = members.map(|(id, consenter)| Member::from_raft_entry(ConsenterId(id), consenter));
-        Ok(Some(members.collect()))
+        members(config, metadata)
+            .map(Some)
+            .map_err(|error| error.to_string())
     }
 
-    /// The ids are those of the config's members, and the raft index never falls.
+    /// Checks that the ids match the config's members and that the Raft index never decreases.
     fn check_block(
         &self,
         number: BlockNumber,
@@ -34,7 +27,7 @@ impl Membership for RaftValidator {
         config: &Bundle,
     ) -> Vec<String> {
         let (Ok(consenters), Ok(before)) = (consenters(config), read(before)) else {
-            return Vec::new(); // told with the config, and with the block before
+            return Vec::new(); // already reported for the config or the previous block
         };
         let metadata = match read(carried) {
             Ok(Some(metadata)) => metadata,
@@ -50,7 +43,9 @@ impl Membership for RaftValidator {
         }
         let (index, before) = (metadata.raft_index, before.map_or(0, |before| before.raft_index));
         if index < before {
-            faults.push(format!("block {number} has raft index {index}, after {before}"));
+            faults.push(format!(
+                "block {number} has raft index {index}, but the previous block has raft index {before}"
+            ));
         }
         faults
     }
@@ -65,16 +60,24 @@ impl Membership for RaftValidator {
     }
 }
 
-fn consenters(config: &Bundle) -> Result<Vec<Consenter>, String> {
+fn members(config: &Bundle, metadata: &ConsenterMetadata) -> Result<Vec<Member>, StateError> {
+    let consenters = consenters(config)?;
+    let ids = consenter_ids(&block_metadata(metadata, consenters.len())?, consenters.len())?;
+    let members = ids.into_iter().zip(&consenters);
+    Ok(members
+        .map(|(id, consenter)| Member::from_raft_entry(id, consenter))
+        .collect())
+}
+
+fn consenters(config: &Bundle) -> Result<Vec<Consenter>, StateError> {
     let metadata = &config.orderer().consensus_type.metadata;
-    let read = RaftMetadata::read(metadata, Severity::Commit);
-    Ok(read.map_err(|error| error.to_string())?.consenters)
+    Ok(RaftMetadata::read(metadata, Severity::Commit)?.consenters)
 }
 
 /// Metadata of the newest block that has any, for a config with this many consenters.
 pub(super) fn block_metadata(
     metadata: &ConsenterMetadata,
     consenters: usize,
-) -> Result<BlockMetadata, String> {
+) -> Result<BlockMetadata, StateError> {
     Ok(read(metadata)?.unwrap_or_else(|| first_block_metadata(consenters)))
 }

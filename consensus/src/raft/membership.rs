@@ -34,7 +34,7 @@ pub enum MemberChange {
 pub enum MembershipError {
     /// More than one member changes.
     #[error(
-        "more than one consenter changes: {} added, {} removed; change one at a time",
+        "update changes more than one consenter: {} added, {} removed; change one at a time",
         list(added),
         list(removed)
     )]
@@ -46,18 +46,18 @@ pub enum MembershipError {
     },
     /// The new set would have no quorum.
     #[error(
-        "{active} out of {now} nodes are alive, configuration will result in quorum loss: to {step}, {quorum} of the \
-         {members} consenters that there would be must be alive, {alive} are known to be"
+        "{active} out of {now} nodes are alive, configuration will result in quorum loss: to {step}, \
+         {quorum} of the resulting {members} consenters must be alive, but only {alive} are known to be alive"
     )]
     QuorumLoss {
         /// Members that are alive before the change.
         active: usize,
         now: usize,
         step: &'static str,
-        /// Active members, without the one that is removed or changed.
+        /// Active members, excluding the member being removed or changed.
         alive: usize,
         members: usize,
-        /// Majority of these.
+        /// Majority of the new member set.
         quorum: usize,
     },
 }
@@ -107,8 +107,8 @@ impl MemberChange {
         }
     }
 
-    /// Checks that the new set of `members` has a quorum, given the `active` members. Sets of up to two members may add
-    /// a third that is not running yet.
+    /// Checks that the new set of `members` has a quorum, given the `active` members. The quorum is not checked for an
+    /// addition or rotation if the new set has at most two members.
     pub fn check_quorum(self, members: usize, active: &[ConsenterId]) -> Result<(), MembershipError> {
         let alive_without = |gone: Option<ConsenterId>| {
             let others = active.iter().filter(|id| Some(**id) != gone);
@@ -117,7 +117,7 @@ impl MemberChange {
         let (step, alive, matters, now) = match self {
             Self::None => return Ok(()),
             Self::Add { .. } => (
-                "add one",
+                "add a consenter",
                 alive_without(None),
                 members > 2,
                 members.saturating_sub(1),
@@ -128,7 +128,7 @@ impl MemberChange {
                 members > 2,
                 members,
             ),
-            Self::Remove { id } => ("remove one", alive_without(Some(id)), true, members + 1),
+            Self::Remove { id } => ("remove a consenter", alive_without(Some(id)), true, members + 1),
         };
         let quorum = members / 2 + 1;
         if matters && alive < quorum {
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn one_may_come_or_go_or_take_the_place_of_another() {
+    fn single_add_remove_or_rotation_is_detected() {
         use MemberChange::{Add, None, Remove, Rotate};
         let five = ConsenterId(5);
         assert_eq!(change(&[1, 2, 3], &[1, 2, 5], &[3, 2, 1]), Ok(None));
@@ -199,13 +199,13 @@ mod tests {
     }
 
     #[test]
-    fn members_without_known_ids_are_those_of_a_new_channel() {
+    fn unknown_ids_default_to_new_channel_numbering() {
         let id = ConsenterId(2);
         assert_eq!(change(&[1, 2], &[], &[1]), Ok(MemberChange::Remove { id }));
     }
 
     #[test]
-    fn a_new_address_is_no_change_of_members() {
+    fn address_change_is_not_a_membership_change() {
         let mut moved = members(&[1, 2]);
         moved[1].host = "elsewhere".into();
         moved[1].server_tls_cert = vec![9].into();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn two_at_once_are_named() {
+    fn error_names_all_members_of_multiple_changes() {
         for (new, text) in [
             (&[1, 2, 3, 4, 5][..], "o4:7050, o5:7050 added, none removed"),
             (&[1], "none added, o2:7050, o3:7050 removed"),
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_of_the_new_set_must_be_alive() {
+    fn member_change_requires_live_quorum_of_new_set() {
         let add = MemberChange::Add { index: 0 };
         let remove = MemberChange::Remove { id: ConsenterId(3) };
         let rotate = MemberChange::Rotate {

@@ -8,7 +8,7 @@
 //!                          └──> Transport, BlockSource ──> the other consenters
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`core`] | one member as a pure function from events to actions |
 //! | `node`, `wire` | wrapper of raft-rs; conversion and checks of its messages |
@@ -17,6 +17,7 @@
 //! | `opening`, `block_metadata` | initial state of a chain; consenter metadata in blocks |
 //! | `chain`, `inbox` | the [`Chain`](crate::Chain) in front of a driver, and its incoming messages |
 //! | `driver` | the task that runs the core |
+//! | `error` | [`StateError`]: unusable config, ledger or log |
 //! | `notices` | log lines for operators and tools |
 //! | `members` | consenters in the form shared by all consensus types |
 //! | [`membership`] | differences between two consenter sets |
@@ -27,6 +28,7 @@ mod chain;
 pub mod config;
 pub mod core;
 mod driver;
+mod error;
 mod inbox;
 pub mod ledger_only;
 mod members;
@@ -42,5 +44,6 @@ mod tests;
 
 pub use block_metadata::{first_block_metadata, read_block_metadata};
 pub use config::{RaftConsenter, RaftNode};
+pub use error::StateError;
 pub use membership::{MemberChange, MembershipError};
 pub use validator::{RaftMetadataError, RaftValidator};

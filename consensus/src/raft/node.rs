@@ -1,4 +1,4 @@
-//! raft-rs behind our types: one `RawNode` over an in-memory [`Window`] of the log, driven asynchronously.
+//! Wrapper around raft-rs: one `RawNode` over an in-memory [`Window`] of the log, driven asynchronously.
 //!
 //! ```text
 //! tick, step, propose ──> RawNode ──> take_ready: Ready { entries, messages, ... }
@@ -23,7 +23,7 @@ pub(super) mod window;
 
 pub(super) use window::Window;
 
-/// Most bytes of committed entries in one ready.
+/// Maximum bytes of committed entries in one `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -33,9 +33,9 @@ pub(super) struct Settings {
     pub(super) seed: u64,
     pub(super) election_ticks: usize,
     pub(super) heartbeat_ticks: usize,
-    /// Bytes of entries in one append, one entry at least.
+    /// Maximum bytes of entries per append. At least one entry is always sent.
     pub(super) append_bytes_max: u64,
-    /// Appends to one follower that it has not confirmed.
+    /// Maximum number of unacknowledged appends per follower.
     pub(super) appends_max: usize,
 }
 
@@ -46,20 +46,20 @@ pub(super) enum TickResult {
     LostQuorum,
 }
 
-/// Like raft-rs's `Ready`, in our types.
+/// The equivalent of raft-rs's `Ready`, using this crate's types.
 #[derive(Debug)]
 pub(super) struct Ready {
-    /// To report to [`Node::persisted`].
+    /// The number to pass to [`Node::persisted`].
     pub(super) number: u64,
     /// Replace existing entries from the first index on.
     pub(super) entries: Vec<LogEntry>,
     /// Set if it has changed.
     pub(super) hard_state: Option<HardState>,
-    /// Messages depend on this write: it is more than a new commit index.
+    /// Set if messages depend on this write, because it changes more than the commit index.
     pub(super) must_sync: bool,
     /// Replaces the log.
     pub(super) snapshot: Option<Checkpoint>,
-    /// May be sent at once.
+    /// May be sent immediately.
     pub(super) messages: Vec<Outgoing>,
     /// May be sent once this and all earlier writes are durable.
     pub(super) persisted_messages: Vec<Outgoing>,
@@ -69,9 +69,9 @@ pub(super) struct Ready {
 
 pub(super) struct Node {
     raw: RawNode<Window>,
-    /// In rising order.
+    /// In ascending order.
     voters: Vec<ConsenterId>,
-    /// A voter that was dropped although the log still has it.
+    /// A voter that was dropped although the log still lists it.
     pub(super) missing: Option<ConsenterId>,
     seed: u64,
     election_ticks: usize,
@@ -93,7 +93,7 @@ impl Node {
     ///
     /// # Errors
     /// The settings are invalid.
-    pub(super) fn new(settings: &Settings, window: Window, applied: u64) -> Result<Self, String> {
+    pub(super) fn new(settings: &Settings, window: Window, applied: u64) -> Result<Self, raft::Error> {
         let config = Config {
             id: settings.id.0,
             election_tick: settings.election_ticks,
@@ -108,7 +108,7 @@ impl Node {
         };
         let raw = RawNode::new(&config, window, &Logger::root(Discard, o!()));
         let mut node = Self {
-            raw: raw.map_err(|error| error.to_string())?,
+            raw: raw?,
             voters: Vec::new(),
             missing: None,
             seed: settings.seed,
@@ -156,7 +156,7 @@ impl Node {
         self.raw.raft.raft_log.last_index()
     }
 
-    /// The last entry that raft knows to be durable.
+    /// Returns the index of the last entry reported to raft as durable.
     pub(super) fn persisted_index(&self) -> u64 {
         self.raw.raft.raft_log.persisted
     }
@@ -179,7 +179,7 @@ impl Node {
         self.raw.mut_store()
     }
 
-    /// In rising order.
+    /// In ascending order.
     pub(super) fn voters(&self) -> &[ConsenterId] {
         &self.voters
     }
@@ -199,6 +199,10 @@ impl Node {
         self.raw.raft.prs().conf().voters().contains(id.0)
     }
 
+    pub(super) fn is_single_voter(&self) -> bool {
+        self.voters() == [self.id()]
+    }
+
     /// The last entry that `id` is known to have (raft's `match` index).
     pub(super) fn matched(&self, id: ConsenterId) -> u64 {
         let progress = self.raw.raft.prs().get(id.0);
@@ -210,8 +214,8 @@ impl Node {
         self.raw.raft.lead_transferee.map(ConsenterId)
     }
 
-    /// Advances time; starts no election without `may_campaign`. Non-voters forget a silent leader too, unlike in
-    /// raft-rs: they may have been removed.
+    /// Advances time by one tick. Starts an election only if `may_campaign` is true. Unlike in raft-rs, non-voters also
+    /// forget an unresponsive leader, because they may have been removed.
     pub(super) fn tick(&mut self, may_campaign: bool) -> TickResult {
         let led = self.leads();
         if led || (may_campaign && self.raw.raft.promotable()) {
@@ -238,7 +242,7 @@ impl Node {
         self.set_timeout();
     }
 
-    /// Processes a checked message. Responses of non-members are ignored.
+    /// Processes a validated message. Responses from non-members are ignored.
     pub(super) fn step(&mut self, message: Incoming) {
         let may_restore = message.class == MessageClass::Snapshot;
         let _ = self.raw.step(message.into_message());
@@ -248,13 +252,13 @@ impl Node {
         self.set_timeout();
     }
 
-    /// Proposes a block. Returns its index, or none if this node cannot propose now.
+    /// Proposes a block. Returns its index, or `None` if this node cannot propose now.
     pub(super) fn propose(&mut self, data: Bytes) -> Option<u64> {
         self.propose_entry(EntryType::EntryNormal, data)
     }
 
-    /// Proposes a membership change. Returns its index, where raft puts an empty entry if another change is not applied
-    /// yet.
+    /// Proposes a membership change and returns its index. If an earlier change has not been applied yet, raft appends
+    /// an empty entry at that index instead.
     pub(super) fn propose_change(&mut self, change: VoterChange) -> Option<u64> {
         self.propose_entry(EntryType::EntryConfChange, change.encode())
     }
@@ -288,7 +292,7 @@ impl Node {
         self.voters()
     }
 
-    /// Drops a voter that the log still has.
+    /// Drops a voter that the log still lists.
     pub(super) fn drop_voter(&mut self, voter: ConsenterId) {
         self.apply_change(VoterChange::Remove(voter));
         self.missing = Some(voter);
@@ -328,7 +332,8 @@ impl Node {
 
     pub(super) fn take_ready(&mut self) -> Ready {
         let mut ready = self.raw.ready();
-        // raft-rs lets a leader's messages go at once. The last voter leads in the step in which it granted a vote.
+        // raft-rs sends a leader's messages without waiting for a sync. The last voter can become leader in the step in
+        // which it granted a vote, and that vote must be durable first.
         let is_vote = |message: &Message| message.get_msg_type() == MessageType::MsgRequestVoteResponse;
         let (mut after, messages): (Vec<_>, Vec<_>) = ready.take_messages().into_iter().partition(is_vote);
         after.extend(ready.take_persisted_messages());
@@ -363,7 +368,7 @@ impl Node {
         self.raw.advance_append_async(ready);
         for sent in output.messages.iter().chain(&output.persisted_messages) {
             if sent.is_snapshot {
-                // If it is lost, the next probe detects that and it is sent again.
+                // If the snapshot is lost, the next probe detects the loss and the snapshot is sent again.
                 self.raw.report_snapshot(sent.to.0, SnapshotStatus::Finish);
             }
         }
@@ -387,7 +392,7 @@ impl Node {
     }
 }
 
-/// Spreads the bits of a number.
+/// Mixes the bits of a number into a pseudorandom value.
 pub(super) fn mix(value: u64) -> u64 {
     let mut mixed = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -21,7 +21,7 @@ pub(super) struct Notices {
 }
 
 /// Logs with the common fields.
-macro_rules! say {
+macro_rules! emit {
     ($level:ident, $notices:expr, $($text:tt)+) => {
         tracing::$level!(channel = %$notices.channel, node = $notices.node, $($text)+)
     };
@@ -40,48 +40,48 @@ impl Notices {
         match notice {
             Notice::LeaderChanged { from, to } => {
                 let (from, to) = (number(*from), number(*to));
-                say!(info, self, "Raft leader changed: {from} -> {to}");
+                emit!(info, self, "Raft leader changed: {from} -> {to}");
             }
             Notice::Leading { tip } => {
-                say!(
+                emit!(
                     info,
                     self,
                     "Start accepting requests as Raft leader at block [{}]",
                     tip.0
                 );
             }
-            Notice::ChannelHasBlocks => say!(
+            Notice::ChannelHasBlocks => emit!(
                 info,
                 self,
-                "The channel has blocks, but this member has no log: it takes part as soon as there is a leader"
+                "The channel has blocks, but this member has no log: it will participate as soon as there is a leader"
             ),
-            Notice::VoteRefused(from) => say!(
+            Notice::VoteRefused(from) => emit!(
                 warn,
                 self,
-                "Refused its vote to consenter {}: this member has no log and may have forgotten an earlier vote. \
-                 Start the consenters that are down; once there is a leader, remove this member from the channel and \
-                 add it again",
+                "Rejected a vote request from consenter {}: this member has no log and may have lost the \
+                 record of an earlier vote. Start the consenters that are down; once there is a leader, \
+                 remove this member from the channel and add it again",
                 from.0
             ),
-            Notice::VotesFrom { from: 0 } => say!(
+            Notice::VotesFrom { from: 0 } => emit!(
                 info,
                 self,
-                "This member has all entries that the leader had, and can be elected"
+                "This member has caught up with the leader's log and can be elected"
             ),
             Notice::VotesFrom { from: u64::MAX } => {
-                say!(
+                emit!(
                     info,
                     self,
                     "This member started without a log, and cannot be elected yet"
                 );
             }
-            Notice::VotesFrom { from } => say!(
+            Notice::VotesFrom { from } => emit!(
                 info,
                 self,
-                "This member started without a log, and cannot be elected before it has entry {from}"
+                "This member started without a log, and cannot be elected until it has received entry {from}"
             ),
             Notice::QuorumLost => {
-                say!(
+                emit!(
                     warn,
                     self,
                     "{:x} stepped down to follower since quorum is not active",
@@ -89,13 +89,13 @@ impl Notices {
                 );
             }
             Notice::NoLeader { members } => {
-                say!(warn, self, "No leader is present, cluster size is {members}");
+                emit!(warn, self, "No leader is present, cluster size is {members}");
             }
-            Notice::ActiveNodesReceived(ids) => say!(info, self, "Store ActiveNodes {}", list(ids)),
+            Notice::ActiveNodesReceived(ids) => emit!(info, self, "Store ActiveNodes {}", list(ids)),
             Notice::ActiveNodes(ids) => {
-                say!(debug, self, "Current active nodes in cluster are: {}", list(ids));
+                emit!(debug, self, "Current active nodes in cluster are: {}", list(ids));
             }
-            Notice::AddressedAs(id) => say!(
+            Notice::AddressedAs(id) => emit!(
                 warn,
                 self,
                 "Received msg to {}, my ID is probably wrong due to out of date, cowardly halting",
@@ -106,72 +106,73 @@ impl Notices {
                 reason,
                 is_repeated,
             } => self.refused(*from, reason, *is_repeated),
-            Notice::Dropped { reason } => say!(warn, self, "Submissions dropped: {reason}"),
+            Notice::Dropped { reason } => emit!(warn, self, "Submissions dropped: {reason}"),
             Notice::GivenUp { count, reason } => {
-                say!(
+                emit!(
                     warn,
                     self,
-                    "Gave up on {count} accepted envelopes that are in no block known to this node: {reason}"
+                    "Abandoned {count} accepted envelopes that were not found in any block: {reason}"
                 );
             }
             Notice::TakenUp { waiting } => {
-                say!(
+                emit!(
                     info,
                     self,
-                    "Resuming with {waiting} envelopes that were accepted before the last stop"
+                    "Resuming with {waiting} envelopes that were accepted before the last shutdown"
                 );
             }
             Notice::TransferringLeadership { to } => {
-                say!(info, self, "Transferring leadership to {}", to.0);
+                emit!(info, self, "Transferring leadership to {}", to.0);
             }
             Notice::MembersChanged { voters } => {
-                say!(info, self, "Members of the cluster are now {}", list(voters));
+                emit!(info, self, "Members of the cluster are now {}", list(voters));
             }
             Notice::CheckpointMade { block } => {
-                say!(info, self, "Created a checkpoint at block [{}]", block.0);
+                emit!(info, self, "Created a checkpoint at block [{}]", block.0);
             }
             Notice::SuspectingEviction { leaderless } => self.suspecting_eviction(*leaderless),
             Notice::Evicted { number } => self.evicted(*number),
-            Notice::PulledToEviction => say!(info, self, "Pulled all blocks up to eviction block."),
+            Notice::PulledToEviction => emit!(info, self, "Pulled all blocks up to eviction block."),
             Notice::StillMember { number } => self.still_member(*number),
             Notice::UnusableConfig { number, reason } => self.unusable_config(*number, reason),
             Notice::TypeChanged { number, kind } => self.type_changed(*number, kind),
         }
     }
 
-    /// Envelopes that are saved at the end of the chain.
+    /// Logs the number of envelopes saved when the chain stops.
     pub(super) fn left(&self, waiting: usize, when: &str) {
-        say!(
+        emit!(
             warn,
             self,
-            "{waiting} accepted envelopes are not in a block yet: the node keeps them and orders them {when}"
+            "{waiting} accepted envelopes are not in a block yet: they were saved and will be ordered {when}"
         );
     }
 
-    /// Why it is still unknown whether the channel exists.
+    /// Logs why it is still unknown whether the channel exists.
     pub(super) fn channel_unknown(&self, text: &str) {
-        say!(info, self, "{text}");
+        emit!(info, self, "{text}");
     }
 
     fn refused(&self, ConsenterId(from): ConsenterId, reason: &str, is_repeated: bool) {
         if is_repeated {
-            say!(debug, self, "Refused a message of consenter {from}: {reason}");
+            emit!(debug, self, "Rejected a message from consenter {from}: {reason}");
         } else {
-            say!(warn, self, "Refused a message of consenter {from}: {reason}");
+            emit!(warn, self, "Rejected a message from consenter {from}: {reason}");
         }
     }
 
     fn type_changed(&self, BlockNumber(block): BlockNumber, kind: &str) {
-        say!(
+        emit!(
             info,
             self,
-            "Block [{block}] changes the consensus type to {kind}: this chain stops ordering and will end soon"
+            "Block [{block}] changes the consensus type to {kind}: this chain has stopped ordering and will \
+             shut down soon"
         );
     }
 
     fn suspecting_eviction(&self, leaderless: Duration) {
         let seconds = leaderless.as_secs_f64();
-        say!(
+        emit!(
             info,
             self,
             "Suspecting our own eviction from the channel for {seconds:.1}s"
@@ -179,29 +180,25 @@ impl Notices {
     }
 
     fn evicted(&self, BlockNumber(block): BlockNumber) {
-        say!(
+        emit!(
             warn,
             self,
             "Detected our own eviction from the channel in block [{block}]"
         );
-        say!(info, self, "Periodic check is stopping.");
+        emit!(info, self, "Periodic check is stopping.");
     }
 
     fn still_member(&self, BlockNumber(block): BlockNumber) {
-        say!(info, self, "Still a member as of config block [{block}]");
+        emit!(info, self, "Still a member as of config block [{block}]");
     }
 
     fn unusable_config(&self, BlockNumber(block): BlockNumber, reason: &str) {
-        say!(
-            warn,
-            self,
-            "The config in block [{block}] is not usable: {reason}"
-        );
+        emit!(warn, self, "Cannot use the config in block [{block}]: {reason}");
     }
 
     pub(super) fn tick_overridden(&self, interval: Duration) {
         let interval = GoDuration::from_nanos(i64::try_from(interval.as_nanos()).unwrap_or(i64::MAX));
-        say!(
+        emit!(
             info,
             self,
             "TickIntervalOverride is set, overriding channel configuration tick interval to {interval}"
@@ -210,14 +207,14 @@ impl Notices {
 
     pub(super) fn slow_disk(&self, taken: Duration) {
         let seconds = taken.as_secs_f64();
-        say!(
+        emit!(
             warn,
             self,
             "WAL sync took {seconds:.1}s, more than half of the election timeout: the disk is too slow"
         );
     }
 
-    /// Logs that a block is being written. `now` is the time since a fixed moment.
+    /// Logs that a block is being written. `now` is the time elapsed since a fixed reference point.
     pub(super) fn writing(&mut self, number: BlockNumber, metadata: &ConsenterMetadata, now: Duration) {
         let Some(suppressed) = self.blocks.admit(now) else {
             return;
@@ -227,7 +224,7 @@ impl Notices {
             0 => String::new(),
             count => format!(", {count} more since the last message"),
         };
-        say!(
+        emit!(
             info,
             self,
             "Writing block [{number}] (Raft index: {}) to ledger{more}",
@@ -236,7 +233,7 @@ impl Notices {
     }
 
     pub(super) fn stopped(&self) {
-        say!(info, self, "Raft node stopped");
+        emit!(info, self, "Raft node stopped");
     }
 }
 
@@ -256,14 +253,14 @@ mod tests {
     use super::*;
     use crate::testing::logged;
 
-    fn said(say: impl FnOnce(&Notices)) -> Vec<String> {
+    fn log_lines(emit: impl FnOnce(&Notices)) -> Vec<String> {
         let notices = Notices::new(ChannelId::parse("ch1").unwrap(), ConsenterId(26));
-        let logged = logged(|| say(&notices));
+        let logged = logged(|| emit(&notices));
         logged.into_iter().map(|(_, line)| line).collect()
     }
 
     #[test]
-    fn what_tools_search_for_is_said_as_they_expect_it() {
+    fn log_lines_match_texts_that_tools_expect() {
         let id = ConsenterId;
         for (notice, expected) in [
             (
@@ -306,18 +303,18 @@ mod tests {
                  node=26",
             ),
         ] {
-            assert_eq!(said(|notices| notices.notice(&notice)), [expected]);
+            assert_eq!(log_lines(|notices| notices.notice(&notice)), [expected]);
         }
     }
 
     #[test]
-    fn blocks_are_told_of_one_by_one_unless_they_are_many() {
+    fn block_log_lines_are_rate_limited() {
         let metadata = BlockMetadata {
             raft_index: 9,
             ..BlockMetadata::default()
         };
         let metadata = ConsenterMetadata(metadata.encode_to_vec().into());
-        let lines = said(|notices| {
+        let lines = log_lines(|notices| {
             let mut notices = notices.clone();
             for number in 0..100 {
                 notices.writing(BlockNumber(number), &metadata, Duration::from_millis(900));
@@ -333,8 +330,8 @@ mod tests {
     }
 
     #[test]
-    fn an_eviction_is_told_in_this_order() {
-        let lines = said(|notices| {
+    fn eviction_log_lines_appear_in_order() {
+        let lines = log_lines(|notices| {
             notices.suspecting_eviction(Duration::from_millis(10_040));
             notices.evicted(BlockNumber(1));
             notices.notice(&Notice::PulledToEviction);
@@ -351,8 +348,8 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_interval_of_the_node_is_written_as_a_duration_of_go() {
-        let lines = said(|notices| notices.tick_overridden(Duration::from_millis(642)));
+    fn tick_override_is_logged_as_go_duration() {
+        let lines = log_lines(|notices| notices.tick_overridden(Duration::from_millis(642)));
         let expected = "INFO TickIntervalOverride is set, overriding channel configuration tick interval to 642ms channel=ch1 \
              node=26";
         assert_eq!(lines, [expected]);

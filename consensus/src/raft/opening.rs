@@ -1,4 +1,4 @@
-//! What a chain begins with: read from the ledger, the config in force and the log.
+//! Reads a chain's initial state from the ledger, the current config and the log.
 
 use std::time::Duration;
 
@@ -6,45 +6,50 @@ use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
 use configtx::{Bundle, Severity};
 use prost::Message;
-use protos::block::{Hash, header_hash, last_config};
+use protos::block::{METADATA_SLOTS, header_hash, last_config};
 use protos::wire::common::Block;
 use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
-use super::block_metadata::{first_block_metadata, read, read_block_metadata};
+use super::block_metadata::{consenter_ids, first_block_metadata, read, read_block_metadata};
 use super::config::RaftNode;
 use super::core::{ConfigInForce, Origin, Start, Tip};
-use super::ledger_only::{begin_anew, loss};
+use super::error::StateError;
+use super::ledger_only::{loss, new_log};
 use crate::consenter::{ConsenterMetadata, HandleChainError};
 use crate::member::Member;
-use crate::support::{ConsenterSupport, read_block};
-use crate::wal::{Identity, LogState, LogWrite, Wal};
+use crate::support::{BlockReadError, ConsenterSupport, find_block, read_block};
+use crate::wal::{Identity, LogError, LogState, LogWrite, Wal};
 
-/// Slots of metadata in a block.
-const METADATA_SLOTS: usize = 5;
+/// Timeout for ordering accepted envelopes during a halt, when other members can continue.
+const HALT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long what was taken in may take when the chain is halted and others can go on.
-const HALT_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// All that the chain of a channel begins with. `metadata` is what the newest block carries; both numbers must be new for
-/// each chain, since a channel may have several one after another in one process. Reads the disk.
+/// Loads the initial state of a channel's chain. `metadata` is the latest block's consenter metadata. The seed and
+/// incarnation must be unique per chain, since one process may run several chains of a channel in succession. Performs
+/// blocking I/O.
 pub(super) fn open(
     support: &dyn ConsenterSupport,
     metadata: &ConsenterMetadata,
     node: &RaftNode,
     [seed, incarnation]: [u64; 2],
 ) -> Result<Start, HandleChainError> {
-    let unusable = |reason: String| HandleChainError::Unusable { reason };
-    let config = config_in_force(support).map_err(|error| unusable(error.to_string()))?;
+    let unusable = |error: StateError| HandleChainError::Unusable {
+        reason: error.to_string(),
+    };
+    let config = config_in_force(support).map_err(unusable)?;
     let place = support
         .own_place(&Member::from_raft_entries(&config.consenters))
         .ok_or(HandleChainError::NotMember)?;
     let members = config.consenters.len();
-    let said = read(metadata).map_err(unusable)?;
-    let takes_over = said.is_none() && is_first_of_raft(support);
-    let said = said.or_else(|| takes_over.then(|| first_block_metadata(members)));
-    let tip = tip(support, said, members).map_err(unusable)?;
-    let id = own_id(&tip, members, place).map_err(unusable)?;
+    let recorded = read(metadata).map_err(unusable)?;
+    let takes_over = recorded.is_none() && is_first_of_raft(support);
+    let recorded = recorded.or_else(|| takes_over.then(|| first_block_metadata(members)));
+    let tip = tip(support, recorded, members).map_err(unusable)?;
+    let id = consenter_ids(&tip.metadata, members)
+        .map_err(unusable)?
+        .get(place)
+        .copied();
+    let id = id.ok_or(HandleChainError::NotMember)?;
     let log = own_log(support, &tip, id, (members == 1, takes_over), &*node.wal.log).map_err(unusable)?;
     let origin = log.retired.as_ref().map(|_| origin(support)).transpose();
     Ok(Start {
@@ -52,7 +57,7 @@ pub(super) fn open(
         id,
         tick: node.tick_override.unwrap_or(config.options.tick_interval),
         eviction_suspicion: node.eviction_suspicion,
-        halt_time: HALT_TIME_MAX,
+        halt_time: HALT_TIMEOUT,
         seed,
         incarnation,
         origin: origin.map_err(unusable)?,
@@ -62,8 +67,8 @@ pub(super) fn open(
     })
 }
 
-/// Whether the newest block is the config block that made a channel of another type one of raft. Of a ledger that cannot be
-/// read that is not said; what is wrong with it shows elsewhere.
+/// Whether the latest block is the config block that switched the channel to Raft. Returns false for an unreadable
+/// ledger; that error is reported elsewhere.
 fn is_first_of_raft(support: &dyn ConsenterSupport) -> bool {
     let kind_before = || {
         let before = read_block(support, BlockNumber(support.height().0.checked_sub(2)?)).ok()?;
@@ -74,43 +79,40 @@ fn is_first_of_raft(support: &dyn ConsenterSupport) -> bool {
     kind_before().is_some_and(|kind| kind != ETCDRAFT)
 }
 
-/// The log on disk, or what stands for it where it is lost.
+/// Loads the log from disk. If the log is lost, either starts a new log or records the loss.
 fn own_log(
     support: &dyn ConsenterSupport,
     tip: &Tip,
     id: ConsenterId,
     (is_alone, takes_over): (bool, bool),
     log: &dyn Wal,
-) -> Result<LogState, String> {
+) -> Result<LogState, StateError> {
     let channel = support.channel_id();
-    let load = || log.load(channel).map_err(|error| error.to_string());
-    let found = load()?;
+    let found = log.load(channel)?;
     match lost_log(&found, tip, id, is_alone, takes_over) {
         LostLog::No => return Ok(found),
         LostLog::Record(identity) => write_identity(channel, log, identity)?,
         LostLog::BeginAnew => {
-            let newest = read_block(support, tip.number)?;
-            let begun = begin_anew(log, channel, id, &newest, &tip.metadata);
-            begun.map_err(|error| error.to_string())?;
-            tracing::warn!(%channel, "A new raft log begins behind block [{}]: this node alone orders the channel", tip.number.0);
+            log.write(&[(channel.clone(), new_log(id, tip))])?;
+            tracing::warn!(%channel, "Starting a new raft log after block [{}]: this node is the channel's only consenter", tip.number.0);
         }
     }
-    load()
+    Ok(log.load(channel)?)
 }
 
-/// What to do where a log is lost.
+/// How to handle a possibly lost log.
 #[derive(Debug, PartialEq, Eq)]
 enum LostLog {
-    /// It is not, or the core sees to it.
+    /// The log is intact, or the core handles the loss.
     No,
-    /// Put this on record.
+    /// Persist this identity.
     Record(Identity),
-    /// Begin a new one behind the ledger.
+    /// Start a new log after the end of the ledger.
     BeginAnew,
 }
 
-/// A channel's only member can get its log from nobody, and has promised nothing to anybody. So it begins a new one, if it is
-/// known that it had one for these blocks, or that another consensus type ordered them.
+/// The only member of a channel has no peer to fetch the log from, and no peer relies on its log. The member starts a
+/// new log if it is known to have had a log for these blocks, or if another consensus type ordered the blocks.
 fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_over: bool) -> LostLog {
     let Some(identity) = &found.identity else {
         return match tip.number {
@@ -122,7 +124,7 @@ fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_
     };
     let was_alone = found.members.voters.iter().all(|voter| *voter == id);
     if identity.id == Identity::UNKNOWN_ID {
-        // The ledger is never behind the log in this.
+        // The ledger's id is never older than the log's id.
         let known = Identity {
             id,
             ..identity.clone()
@@ -141,25 +143,21 @@ fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_
     }
 }
 
-fn origin(support: &dyn ConsenterSupport) -> Result<Origin, String> {
-    let hash_of = |number| -> Result<Option<Hash>, String> {
-        let block = support.block(BlockNumber(number))?;
-        Ok(block.and_then(|block| block.header.as_ref().map(header_hash)))
-    };
-    let genesis = hash_of(0)?.ok_or("the ledger has no genesis block")?;
-    let first = hash_of(1)?;
+fn origin(support: &dyn ConsenterSupport) -> Result<Origin, StateError> {
+    let hash = |block: Block| block.header.as_ref().map(header_hash);
+    let genesis = hash(read_block(support, BlockNumber::GENESIS)?);
+    let genesis = genesis.ok_or(StateError::NoHeader(BlockNumber::GENESIS))?;
+    let first = find_block(support, BlockNumber(1))?.and_then(hash);
     Ok(Origin { genesis, first })
 }
 
-/// Puts on record that a follower now brings the ledger ahead of the log: a member whose certificate was replaced comes
-/// back under its id when the node has the new one.
-pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), String> {
-    let state = log.load(channel).map_err(|error| error.to_string())?;
+/// Records that a follower will advance the ledger beyond the log. A member whose certificate was rotated returns under
+/// the same id once the node has the new certificate.
+pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), LogError> {
+    let state = log.load(channel)?;
     match state.identity {
-        // It is no member now, and gets an id that it never had.
-        Some(lost) if lost.id == Identity::UNKNOWN_ID => {
-            log.remove(channel).map_err(|error| error.to_string())
-        }
+        // The node is not a member now, and will get a fresh id.
+        Some(lost) if lost.id == Identity::UNKNOWN_ID => log.remove(channel),
         identity => match identity.and_then(Identity::followed) {
             Some(identity) => write_identity(channel, log, identity),
             None => Ok(()),
@@ -167,47 +165,21 @@ pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), Strin
     }
 }
 
-fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Result<(), String> {
+fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Result<(), LogError> {
     let write = LogWrite {
         identity: Some(identity),
         ..LogWrite::default()
     };
-    let written = log.write(&[(channel.clone(), write)]);
-    written.map_err(|error| error.to_string())
+    log.write(&[(channel.clone(), write)])
 }
 
-/// The node's raft id, by its place among the consenters.
-fn own_id(tip: &Tip, consenters: usize, place: usize) -> Result<ConsenterId, String> {
-    let ids = &tip.metadata.consenter_ids;
-    match ids.get(place) {
-        Some(id) if ids.len() == consenters => Ok(ConsenterId(*id)),
-        _ => Err(format!(
-            "the config has {consenters} consenters, but the metadata of block {} has ids for {}",
-            tip.number.0,
-            ids.len()
-        )),
-    }
-}
-
-/// Why a raft chain cannot work with the config in force.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum NoConfig {
-    /// The channel is not, or no longer, one of etcdraft.
-    #[error("its consensus type is {0}")]
-    OtherType(String),
-    /// What it says of raft is no good.
-    #[error("{0}")]
-    Unusable(String),
-}
-
-/// The config in force, as the core needs it.
-pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigInForce, NoConfig> {
+/// Returns the parts of the current config that the core needs.
+pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigInForce, StateError> {
     let kind = support.consensus_type();
     if kind != ETCDRAFT {
-        return Err(NoConfig::OtherType(kind));
+        return Err(StateError::OtherType(kind));
     }
-    let metadata = RaftMetadata::read(&support.consensus_metadata(), Severity::Commit);
-    let metadata = metadata.map_err(|error| NoConfig::Unusable(error.to_string()))?;
+    let metadata = RaftMetadata::read(&support.consensus_metadata(), Severity::Commit)?;
     Ok(ConfigInForce {
         sequence: support.config_seq(),
         batch: support.batch_config(),
@@ -219,15 +191,14 @@ pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigIn
     })
 }
 
-/// The ledger's tip, for a config with this many consenters. `metadata` is what its newest block says, if it says
-/// anything.
+/// Reads the ledger's tip for a config with this many consenters. `metadata` is the latest block's Raft metadata, if
+/// any.
 pub(super) fn tip(
     support: &dyn ConsenterSupport,
     metadata: Option<BlockMetadata>,
     consenters: usize,
-) -> Result<Tip, String> {
-    let number = support.height().0.checked_sub(1);
-    let number = BlockNumber(number.ok_or("the ledger is empty")?);
+) -> Result<Tip, StateError> {
+    let number = support.height().tip().ok_or(BlockReadError::EmptyLedger)?;
     let block = read_block(support, number)?;
     let metadata = match metadata {
         Some(metadata) => metadata,
@@ -236,10 +207,12 @@ pub(super) fn tip(
     tip_of(number, block, metadata)
 }
 
-pub(super) fn tip_of(number: BlockNumber, mut block: Block, metadata: BlockMetadata) -> Result<Tip, String> {
-    let header = block.header.as_ref();
-    let header = header.ok_or_else(|| format!("block {} has no header", number.0))?;
-    let hash = header_hash(header);
+pub(super) fn tip_of(
+    number: BlockNumber,
+    mut block: Block,
+    metadata: BlockMetadata,
+) -> Result<Tip, StateError> {
+    let hash = header_hash(block.header.as_ref().ok_or(StateError::NoHeader(number))?);
     block.metadata.get_or_insert_default().metadata = vec![Bytes::new(); METADATA_SLOTS];
     Ok(Tip {
         number,
@@ -249,15 +222,18 @@ pub(super) fn tip_of(number: BlockNumber, mut block: Block, metadata: BlockMetad
     })
 }
 
-/// What the newest block says that says anything; what a genesis block means if none does.
+/// Returns the latest Raft metadata in the ledger, or the genesis default if no block has any.
 fn newest_metadata(
     support: &dyn ConsenterSupport,
     tip: BlockNumber,
     consenters: usize,
-) -> Result<BlockMetadata, String> {
+) -> Result<BlockMetadata, StateError> {
     for number in (1..=tip.0).rev().map(BlockNumber) {
-        let said = read_block_metadata(&read_block(support, number)?);
-        if let Some(metadata) = said.map_err(|error| format!("block {}: {error}", number.0))? {
+        let recorded = read_block_metadata(&read_block(support, number)?);
+        if let Some(metadata) = recorded.map_err(|error| StateError::InBlock {
+            number,
+            source: error.into(),
+        })? {
             return Ok(metadata);
         }
     }
@@ -283,7 +259,7 @@ mod tests {
         tip_of(BlockNumber(number), block, metadata).unwrap()
     }
 
-    /// A log without entries, of which the records are there.
+    /// Returns a log that has records but no entries.
     fn emptied(identity: Identity, voters: &[u64]) -> LogState {
         LogState {
             identity: Some(identity),
@@ -301,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_member_begins_a_new_log_where_its_own_was_damaged() {
+    fn single_member_replaces_its_corrupt_log() {
         let damaged = Identity::unreadable(OWN, "damage");
         for (found, is_alone, expected) in [
             (emptied(damaged.clone(), &[1]), true, LostLog::BeginAnew),
@@ -322,10 +298,10 @@ mod tests {
     }
 
     #[test]
-    fn the_only_member_without_any_log_waits_until_an_operator_vouches_for_its_blocks() {
+    fn single_member_without_log_waits_for_operator_confirmation() {
         let nothing = LogState::default();
         let LostLog::Record(unproven) = lost_log(&nothing, &tip(7), OWN, true, false) else {
-            panic!("they may be an old backup");
+            panic!("the blocks may be from an old backup");
         };
         assert!(
             unproven
@@ -344,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_was_lost_with_all_others_is_that_of_the_id_in_the_ledger() {
+    fn total_log_loss_uses_id_from_ledger() {
         let found = emptied(Identity::unreadable(Identity::UNKNOWN_ID, "damage"), &[]);
         let expected = LostLog::Record(Identity::unreadable(OWN, "damage"));
         assert_eq!(lost_log(&found, &tip(7), OWN, false, false), expected);

@@ -12,7 +12,7 @@ use protos::wire::etcdraft::Consenter;
 use super::membership::{MemberChange, MembershipError, address};
 use crate::consenter::{ConfigChange, MetadataError, MetadataValidator};
 
-/// Groups of the orderer organisations begin with this.
+/// Path prefix of the orderer organisations' groups.
 const ORDERER_ORGS: &str = "/Channel/Orderer/";
 
 /// Checks configs of raft channels.
@@ -22,8 +22,8 @@ pub struct RaftValidator;
 /// Why consenter metadata is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RaftMetadataError {
-    /// No metadata. The reference lets an update that empties it pass, and then every node of it stops.
-    #[error("etcdraft metadata is empty: without consenters the channel would stop")]
+    /// The metadata is empty. A channel without consenters cannot order.
+    #[error("etcdraft metadata is empty: a channel requires at least one consenter")]
     Empty,
     /// Invalid options or consenters.
     #[error(transparent)]
@@ -35,23 +35,23 @@ pub enum RaftMetadataError {
     #[error(
         "consenter {consenter} has invalid certificate: verifying tls {side} cert{}: {}{source}",
         numbered(serial.as_deref()),
-        usual_words(source)
+        unknown_ca_prefix(source)
     )]
     Certificate {
         /// `host:port` of the consenter.
         consenter: String,
         /// `client` or `server`.
         side: &'static str,
-        /// In decimal; none if the certificate does not read.
+        /// Decimal serial number; `None` if the certificate cannot be parsed.
         serial: Option<String>,
         source: TlsCertificateError,
     },
     /// Two consenters share a certificate.
     #[error("consenters {first} and {second} have the same TLS certificate")]
     SharedCertificate {
-        /// `host:port` of one.
+        /// `host:port` of the first consenter.
         first: String,
-        /// `host:port` of the other.
+        /// `host:port` of the second consenter.
         second: String,
     },
     /// Refused change of members.
@@ -85,18 +85,19 @@ impl MetadataValidator for RaftValidator {
 }
 
 fn validate(change: &ConfigChange<'_>) -> Result<(), RaftMetadataError> {
-    let in_words = |error| match change.old {
+    let with_context = |error| match change.old {
         Some(_) => RaftMetadataError::New(Box::new(error)),
         None => error,
     };
-    let new = read(change.new).map_err(in_words)?;
+    let new = read(change.new).map_err(with_context)?;
     let members = change.old.map_or(Ok(MemberChange::None), |old| {
-        MemberChange::between(&consenters_in_force(old), &change.members.ids, &new)
+        MemberChange::between(&current_consenters(old), &change.members.ids, &new)
     });
-    // If too many members change, new ones cannot be told apart; then all certificates are checked like existing ones.
+    // If too many members change, the new members cannot be identified, so all certificates are checked as if they
+    // belonged to existing members.
     let newcomer = members.as_ref().ok().and_then(|change| change.newcomer());
-    check_certificates(change.new, &new, newcomer, change.now).map_err(in_words)?;
-    check_distinct(&new).map_err(in_words)?;
+    check_certificates(change.new, &new, newcomer, change.now).map_err(with_context)?;
+    check_distinct(&new).map_err(with_context)?;
     members?.check_quorum(new.len(), &change.members.active)?;
     Ok(())
 }
@@ -109,8 +110,8 @@ fn read(bundle: &Bundle) -> Result<Vec<Consenter>, RaftMetadataError> {
     Ok(RaftMetadata::read(metadata, Severity::Intake)?.consenters)
 }
 
-/// Consenters of the config in force. Empty if it was committed without metadata.
-fn consenters_in_force(bundle: &Bundle) -> Vec<Consenter> {
+/// Returns the consenters of the current config. Empty if it was committed without metadata.
+fn current_consenters(bundle: &Bundle) -> Vec<Consenter> {
     let metadata = &bundle.orderer().consensus_type.metadata;
     let read = RaftMetadata::read(metadata, Severity::Commit);
     read.map(|metadata| metadata.consenters).unwrap_or_default()
@@ -152,8 +153,9 @@ fn numbered(serial: Option<&str>) -> String {
     serial.map_or(String::new(), |serial| format!(" with serial number {serial}"))
 }
 
-/// Tools search for this text if a certificate has no chain; details follow it.
-fn usual_words(error: &TlsCertificateError) -> &'static str {
+/// Returns the text that tools search for when a certificate does not chain to a trusted CA. The error details follow
+/// this text.
+fn unknown_ca_prefix(error: &TlsCertificateError) -> &'static str {
     match error {
         TlsCertificateError::Chain(ChainError::UnknownAuthority { .. }) => {
             "x509: certificate signed by unknown authority: "
@@ -162,7 +164,8 @@ fn usual_words(error: &TlsCertificateError) -> &'static str {
     }
 }
 
-/// A consenter may use one certificate as client and server, but not that of another consenter.
+/// A consenter may use the same certificate as its client and server certificate, but must not use another consenter's
+/// certificate.
 fn check_distinct(consenters: &[Consenter]) -> Result<(), RaftMetadataError> {
     let certificates =
         |one: &Consenter| BTreeSet::from([one.client_tls_cert.clone(), one.server_tls_cert.clone()]);

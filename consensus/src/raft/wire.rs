@@ -33,15 +33,15 @@ pub(super) struct Outgoing {
     pub(super) asks_for_vote: bool,
 }
 
-/// A checked message of another member.
+/// A validated message from another member.
 #[derive(Debug)]
 pub(super) struct Incoming {
     message: Message,
     pub(super) class: MessageClass,
     pub(super) term: u64,
-    /// The sender's commit index; for an append or snapshot that of the leader.
+    /// The sender's commit index. For an append or snapshot, the sender is the leader.
     pub(super) commit: u64,
-    /// The leader has another entry at an index that is committed here: a possible fork.
+    /// The leader has a different entry at an index that is committed locally, which indicates a possible fork.
     pub(super) contradicts: bool,
 }
 
@@ -53,7 +53,7 @@ pub(super) enum MessageClass {
     /// Vote or pre-vote.
     VoteRequest,
     VoteResponse,
-    /// To an append or heartbeat.
+    /// A response to an append or heartbeat.
     Response,
     /// The leader transfers leadership.
     TimeoutNow,
@@ -73,7 +73,7 @@ impl Incoming {
         }
     }
 
-    /// Pre-vote responses commit the sender to nothing.
+    /// Returns true for pre-vote responses, which do not bind the sender.
     pub(super) fn is_not_binding(&self) -> bool {
         self.message.get_msg_type() == MessageType::MsgRequestPreVoteResponse
     }
@@ -86,7 +86,7 @@ impl Incoming {
     }
 }
 
-/// Encodes a message of raft-rs.
+/// Encodes a raft-rs message.
 pub(super) fn encode(message: Message) -> Outgoing {
     let to = ConsenterId(message.to);
     let message_type = message.get_msg_type();
@@ -150,7 +150,7 @@ fn snapshot_to_wire(mut snapshot: Snapshot) -> raftpb::Snapshot {
     }
 }
 
-/// Makes a message that was checked one of raft-rs.
+/// Converts a validated message to its raft-rs form.
 fn from_wire(message_type: MessageType, message: raftpb::Message) -> Message {
     let mut out = Message::default();
     out.set_msg_type(message_type);
@@ -206,7 +206,7 @@ fn snapshot_from_wire(snapshot: raftpb::Snapshot) -> Snapshot {
     out
 }
 
-/// A leader's state that was checked, as the log keeps it.
+/// Converts a validated snapshot to a log checkpoint.
 pub(super) fn checkpoint(snapshot: &Snapshot) -> Checkpoint {
     let metadata = snapshot.get_metadata();
     let voters = metadata.get_conf_state().get_voters();

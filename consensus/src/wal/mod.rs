@@ -1,14 +1,16 @@
 //! The write-ahead log of a node: the state that members must not forget, for all channels and consensus types.
 //!
-//! A core asks for a [`LogWrite`]. Its driver passes the write to the writer thread, and reports when it is durable.
+//! A core requests a [`LogWrite`]. Its driver passes the write to the writer thread, and reports when it is durable.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `state` | [`LogState`], [`LogWrite`]: the content of a channel's log |
 //! | [`storage`] | [`EngineLog`]: the implementation on disk |
-//! | `writer` | the thread that writes for all channels, with one sync for many |
+//! | `writer` | the thread that writes for all channels, batching many writes per sync |
 //! | `retire` | the part of a log that remains when its channel is removed from this node |
 
+use std::error::Error;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use protos::ChannelId;
@@ -30,7 +32,8 @@ use writer::LogWriter;
 
 /// The logs of all channels of a node. Every call performs blocking I/O.
 pub trait Wal: Send + Sync {
-    /// The default state if nothing is stored. An unreadable log is marked as lost in its identity, and loses its entries.
+    /// Loads a channel's log, or returns the default state if nothing is stored. An unreadable log is marked as lost in
+    /// its identity, and its entries are discarded.
     fn load(&self, channel: &ChannelId) -> Result<LogState, LogError>;
 
     /// The channels that have a log, except [retired](Self::retire) ones. Empty while the log cannot be opened.
@@ -41,11 +44,11 @@ pub trait Wal: Send + Sync {
     /// Writes in order, and syncs. After a crash during the call, a prefix of `writes` is stored.
     fn write(&self, writes: &[(ChannelId, LogWrite)]) -> Result<(), LogError>;
 
-    /// Durably reduces the log to the promises of a member whose channel is removed from this node only. Keeps nothing if the
-    /// node has never participated.
+    /// Durably reduces the log to the state that other members rely on, when the channel is removed from this node
+    /// only. Keeps nothing if the node has never participated.
     fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError>;
 
-    /// Durably deletes the log. Of a [retired](Self::retire) log it deletes only the folders that tools inspect.
+    /// Durably deletes the log. For a [retired](Self::retire) log, deletes only the directories that tools inspect.
     fn remove(&self, channel: &ChannelId) -> Result<(), LogError>;
 }
 
@@ -67,8 +70,8 @@ impl SharedWal {
         }
     }
 
-    /// Delays the chains that use this log until `serving` is true, so that the process log has the end of the startup before
-    /// the first leader (`docs/spec/dropin.md` §2).
+    /// Delays the chains that use this log until `serving` is true, so that the end of startup is logged before the
+    /// first leader (`docs/spec/dropin.md` §2).
     #[must_use]
     pub fn starting_with(self, serving: watch::Receiver<bool>) -> Self {
         Self { serving, ..self }
@@ -81,19 +84,40 @@ impl std::fmt::Debug for SharedWal {
     }
 }
 
-/// The log of a stopped node; none if the node has no log.
+/// The log of a stopped node, or `None` if the node has no log.
 pub type StoppedWal = Arc<Option<Result<EngineLog, LogError>>>;
 
 /// Why the log was not read or written.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub struct LogError {
-    /// The path and the cause.
-    pub reason: String,
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum LogError {
     /// Nothing was written. Safe to retry.
-    pub is_disk_full: bool,
-    /// Another process has the log open.
-    pub is_in_use: bool,
-    /// Opening the log found corruption, so a retry cannot succeed.
-    pub is_corrupt: bool,
+    #[error("{}: {source}", path.display())]
+    DiskFull { path: PathBuf, source: Cause },
+    #[error("{}: in use by another process", path.display())]
+    InUse { path: PathBuf },
+    /// A retry cannot succeed.
+    #[error("{}: {source}", path.display())]
+    Corrupt { path: PathBuf, source: Cause },
+    #[error("{}: {source}", path.display())]
+    Failed { path: PathBuf, source: Cause },
+    #[error("the raft log writer thread has stopped")]
+    WriterStopped,
+}
+
+/// Shared, since one failure is reported to many chains.
+pub type Cause = Arc<dyn Error + Send + Sync>;
+
+impl LogError {
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::DiskFull { .. })
+    }
+
+    pub fn is_in_use(&self) -> bool {
+        matches!(self, Self::InUse { .. })
+    }
+
+    pub(crate) fn failed(path: impl Into<PathBuf>, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        let (path, source) = (path.into(), source.into().into());
+        Self::Failed { path, source }
+    }
 }

@@ -1,9 +1,10 @@
 //! The thread that writes the logs of all channels of a node, for raft and BFT.
 //!
-//! Writes that arrive during a sync are batched into the next one, so 500 channels cost the disk hardly more than one.
+//! Writes that arrive during a sync are batched into the next sync, so 500 channels cost little more disk time than
+//! one.
 //!
-//! On a full disk the thread retries, and confirms nothing meanwhile. Any other error fails the affected chains: all of them if
-//! the log is broken, else the one whose write is invalid.
+//! On a full disk the thread retries, and acknowledges nothing in the meantime. Any other error fails the affected
+//! chains: all chains if the log is broken, otherwise only the chain whose write is invalid.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -13,22 +14,22 @@ use tokio::sync::watch;
 
 use crate::wal::{LogError, LogWrite, Wal};
 
-/// Most bytes written by one sync.
+/// Maximum bytes per sync.
 const GATHERED_BYTES_MAX: usize = 16 << 20;
-/// Most writes by one sync.
+/// Maximum writes per sync.
 const GATHERED_MAX: usize = 4096;
 /// Added to the size of each write and entry.
 const WRITE_OVERHEAD_BYTES: usize = 128;
 /// Retry interval on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Handle of the thread, which ends when all handles are dropped.
+/// Handle to the writer thread, which exits when all handles are dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct LogWriter {
     jobs: mpsc::Sender<Job>,
 }
 
-/// One channel's handle of the thread.
+/// One channel's handle to the writer thread.
 #[derive(Debug)]
 pub(crate) struct ChannelLog {
     channel: ChannelId,
@@ -37,18 +38,18 @@ pub(crate) struct ChannelLog {
     seen: watch::Receiver<Progress>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     /// The last write that is durable.
     pub(crate) persisted: u64,
-    /// The error of the next write.
+    /// The error with which the write after `persisted` failed, if any.
     pub(crate) error: Option<LogError>,
 }
 
 impl Progress {
-    /// Why nothing more will be written.
+    /// Returns the fatal error that prevents further writes, if any.
     pub(crate) fn failure(&self) -> Option<&LogError> {
-        self.error.as_ref().filter(|error| !error.is_disk_full)
+        self.error.as_ref().filter(|error| !error.is_disk_full())
     }
 }
 
@@ -75,12 +76,12 @@ impl LogWriter {
         let thread = supervisor::Task::scoped("raft-log");
         if let Err(error) = thread.spawn_thread(move || run(&*log, &receiver)) {
             // The receiver is dropped, so every write fails.
-            tracing::error!(%error, "cannot start the thread that writes the raft logs");
+            tracing::error!(%error, "cannot start the raft log writer thread");
         }
         Self { jobs }
     }
 
-    /// A handle for one run of its chain.
+    /// Creates a handle for one run of a channel's chain.
     pub(crate) fn channel(&self, channel: ChannelId) -> ChannelLog {
         let (progress, seen) = watch::channel(Progress::default());
         ChannelLog {
@@ -93,7 +94,7 @@ impl LogWriter {
 }
 
 impl ChannelLog {
-    /// Queues a write behind the earlier ones.
+    /// Queues a write after the earlier ones.
     pub(crate) fn write(&self, number: u64, write: LogWrite) {
         let job = Job {
             channel: self.channel.clone(),
@@ -102,24 +103,18 @@ impl ChannelLog {
             progress: Arc::clone(&self.progress),
         };
         if self.jobs.send(job).is_err() {
-            let error = LogError {
-                reason: "the thread that writes the raft logs has stopped".to_owned(),
-                is_disk_full: false,
-                is_in_use: false,
-                is_corrupt: false,
-            };
-            report(&self.progress, Err(error));
+            report(&self.progress, Err(LogError::WriterStopped));
         }
     }
 
     /// Waits for the next change.
     pub(crate) async fn progress(&mut self) -> Progress {
-        // Without a sender it would be an error, and `self` has one.
+        // This fails only if the sender is dropped, and `self` owns one.
         let _ = self.seen.changed().await;
         self.seen.borrow_and_update().clone()
     }
 
-    /// Ready when the write of this number is durable, or never will be.
+    /// Completes when the write with this number is durable or has failed permanently.
     pub(crate) async fn settled(&mut self, number: u64) {
         let settled = |progress: &Progress| progress.persisted >= number || progress.failure().is_some();
         let _ = self.seen.wait_for(settled).await;
@@ -143,7 +138,7 @@ fn gather(first: Job, jobs: &mpsc::Receiver<Job>) -> Vec<Job> {
     gathered
 }
 
-/// Writes all of them and reports.
+/// Writes all jobs and reports the results.
 fn write_all(log: &dyn Wal, mut jobs: Vec<Job>) {
     jobs.retain(|job| job.progress.borrow().failure().is_none());
     let writes = jobs
@@ -152,7 +147,7 @@ fn write_all(log: &dyn Wal, mut jobs: Vec<Job>) {
         .collect::<Vec<_>>();
     match write_retrying(log, &writes, &jobs) {
         Ok(()) => jobs.iter().for_each(|job| report(&job.progress, Ok(job.number))),
-        // Nothing was written. The fault may be in one of them.
+        // Nothing was written. Retry individually, since a single write may be invalid.
         Err(_) => {
             for (job, write) in jobs.iter().zip(writes) {
                 if job.progress.borrow().failure().is_none() {
@@ -165,14 +160,14 @@ fn write_all(log: &dyn Wal, mut jobs: Vec<Job>) {
     }
 }
 
-/// Writes; tries again while the disk is full.
+/// Writes a batch, retrying while the disk is full.
 fn write_retrying(log: &dyn Wal, writes: &[(ChannelId, LogWrite)], jobs: &[Job]) -> Result<(), LogError> {
     if writes.is_empty() {
         return Ok(());
     }
     loop {
         match log.write(writes) {
-            Err(error) if error.is_disk_full => {
+            Err(error) if error.is_disk_full() => {
                 report_disk_full(jobs, &error);
                 std::thread::park_timeout(FULL_DISK_INTERVAL);
             }
@@ -186,7 +181,7 @@ fn report_disk_full(jobs: &[Job], error: &LogError) {
     let unaware = jobs.iter().filter(|job| job.progress.borrow().error.is_none());
     let unaware: Vec<_> = unaware.collect();
     if !unaware.is_empty() {
-        tracing::warn!(%error, "the disk of the raft logs is full, waiting for space");
+        tracing::warn!(%error, "the raft log disk is full, waiting for free space");
     }
     for job in unaware {
         report(&job.progress, Err(error.clone()));
@@ -213,10 +208,10 @@ mod tests {
     use super::*;
     use crate::wal::{Identity, LogState, RetiredLogOrigin};
 
-    /// What a call of `write` had in it: channel and identity of each.
+    /// The channel and identity of each write in one `write` call.
     type Call = Vec<(String, u64)>;
 
-    /// Keeps nothing but the calls; each first takes its answer from `answers`, and waits for the gate.
+    /// Records calls without storing data. Each call takes its result from `answers` and waits for the gate.
     #[derive(Default)]
     struct FakeLog {
         gate: Mutex<()>,
@@ -241,7 +236,7 @@ mod tests {
                 return Err(answer);
             }
             if bad {
-                return Err(error("a gap", false));
+                return Err(LogError::failed("wal", "a gap"));
             }
             Ok(())
         }
@@ -252,15 +247,6 @@ mod tests {
 
         fn remove(&self, _: &ChannelId) -> Result<(), LogError> {
             Ok(())
-        }
-    }
-
-    fn error(reason: &str, is_disk_full: bool) -> LogError {
-        LogError {
-            reason: reason.to_owned(),
-            is_disk_full,
-            is_in_use: false,
-            is_corrupt: false,
         }
     }
 
@@ -303,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_at_fault_fails_its_channel_alone() {
+    async fn invalid_write_fails_only_its_channel() {
         let log = Arc::new(FakeLog::default());
         let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn Wal>);
         let (mut good, mut bad) = (channel(&writer, "good"), channel(&writer, "bad"));
@@ -317,10 +303,8 @@ mod tests {
         bad.settled(2).await;
         assert_eq!(good.progress.borrow().persisted, 2);
         let progress = bad.seen.borrow().clone();
-        assert_eq!(
-            (progress.persisted, progress.failure()),
-            (0, Some(&error("a gap", false)))
-        );
+        assert_eq!(progress.persisted, 0);
+        assert_eq!(progress.failure().unwrap().to_string(), "wal: a gap");
         bad.write(3, write(3));
         good.write(3, write(3));
         good.settled(3).await;
@@ -335,20 +319,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_disk_is_waited_out() {
+    async fn write_is_retried_until_disk_has_space() {
         let log = Arc::new(FakeLog::default());
-        log.answers.lock().unwrap().push(error("no room", true));
+        let (path, source) = ("wal".into(), Arc::new(std::io::Error::other("no space")));
+        log.answers
+            .lock()
+            .unwrap()
+            .push(LogError::DiskFull { path, source });
         let writer = LogWriter::start(Arc::clone(&log) as Arc<dyn Wal>);
         let mut channel = channel(&writer, "ch1");
         channel.write(1, write(1));
         let progress = channel.progress().await;
-        assert_eq!((progress.persisted, progress.failure()), (0, None));
-        assert_eq!(progress.error, Some(error("no room", true)));
-        let expected = Progress {
-            persisted: 1,
-            error: None,
-        };
-        assert_eq!(channel.progress().await, expected);
+        assert_eq!((progress.persisted, progress.failure().is_some()), (0, false));
+        assert!(progress.error.unwrap().is_disk_full());
+        let progress = channel.progress().await;
+        assert_eq!((progress.persisted, progress.error.is_some()), (1, false));
         assert_eq!(log.calls.lock().unwrap().len(), 2);
     }
 }

@@ -1,4 +1,5 @@
-//! Compares an archive with the ledger's record: whether it is the right one, and whether it has all pruned blocks.
+//! Compares an archive with the ledger's record, to check that it is the expected archive and contains all pruned
+//! blocks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,16 +18,16 @@ use crate::{Inspection, kept};
 const MARKER_TEXT: &[u8] =
     b"An Ordain node recognises its archive by this object. Copy it with the archive.\n";
 
-/// What is known of the archive of a chain, as of the last listing and the reads and writes since.
+/// The known state of a chain's archive, from the last listing and later reads and writes.
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) is_listed: bool,
-    /// By their first blocks.
+    /// Keyed by first block.
     pub(super) spans: BTreeMap<BlockNumber, Span>,
     /// The spans that could not be read, by their first blocks.
     pub(super) faults: BTreeMap<BlockNumber, Fault>,
     pub(super) record: Record,
-    /// Why this may not be the ledger's archive.
+    /// The reason that this may not be the ledger's archive.
     mismatch: Option<AuditError>,
 }
 
@@ -64,15 +65,24 @@ struct PrunedChain<'a> {
     folder: &'a dyn Directory,
     first: Boundary,
     kept: Vec<BlockNumber>,
+    /// The closed segments from `first` on.
+    on_disk: Vec<Span>,
+}
+
+impl PrunedChain<'_> {
+    fn newest_kept_in(&self, span: &Span) -> Option<BlockNumber> {
+        let mut kept = self.kept.iter().copied();
+        kept.rfind(|number| span.blocks().contains(&number.0))
+    }
 }
 
 impl ChannelArchive {
-    /// Finds out what the archive has of the chain of `reader`. Writes nothing.
+    /// Determines which parts of the chain of `reader` the archive has. Writes nothing.
     pub fn list(&self, reader: &BlockReader) -> Result<(), ArchiveError> {
         self.list_open(reader, false)
     }
 
-    /// The same for the pruned blocks of a ledger that is not open.
+    /// Like [`list`](Self::list), for the pruned blocks of a ledger that is not open.
     pub fn list_inspected(&self, inspection: &Inspection) -> Result<(), ArchiveError> {
         let first = inspection.first();
         let before = first
@@ -84,12 +94,14 @@ impl ChannelArchive {
             folder: inspection.folder(),
             first: (first, hash.unwrap_or_default()),
             kept: inspection.kept().iter().copied().collect(),
+            on_disk: Vec::new(),
         };
-        self.compare(&chain, &[], false)
+        self.compare(&chain, false)
     }
 
-    /// Lists the archive, and fails unless it is the ledger's. A ledger that has none yet adopts it: the archive gets a marker
-    /// named by `random`, and the ledger a record of it. Gaps are no error here, so that new segments are archived in spite of them.
+    /// Lists the archive, and fails unless the archive belongs to the ledger. If the ledger has no archive yet, the
+    /// ledger adopts this archive: a marker whose name contains `random` is written to the archive, and a record is
+    /// written to the ledger. Gaps are not an error here, so that new segments are still archived.
     ///
     /// Returns the pruned blocks that this call assumes were never archived, because the ledger had no record.
     pub fn attach(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
@@ -117,7 +129,8 @@ impl ChannelArchive {
         Ok(assumed)
     }
 
-    /// Makes the archive the ledger's as it is now, and gives up the pruned blocks that it lacks. Returns those blocks.
+    /// Binds the ledger to the archive in its current state, and marks the pruned blocks that the archive lacks as no
+    /// longer required. Returns those blocks.
     pub fn accept(&self, reader: &BlockReader, random: u64) -> Result<BlockRanges, ArchiveError> {
         let missing = self.preview_acceptance(reader)?;
         let mut record = self.state().record_with_faults();
@@ -144,7 +157,7 @@ impl ChannelArchive {
         }
     }
 
-    /// Fails if the archive is known to be another one, or to lack blocks before `first`. Performs no I/O.
+    /// Fails if the archive is known to be the wrong one, or to lack blocks before `first`. Performs no I/O.
     pub fn audit(&self, first: BlockNumber) -> Result<(), AuditError> {
         let missing = self.missing(first);
         let state = self.state();
@@ -158,8 +171,9 @@ impl ChannelArchive {
         Err(AuditError::Incomplete { missing, reason })
     }
 
-    /// The last step before the archived `segment` is pruned: records its hashes, and checks that the archive is still the one that
-    /// was [attached](Self::attach). Its disk may have been unmounted since.
+    /// Prepares to prune the archived `segment`: records the segment's hashes, and checks that the
+    /// [attached](Self::attach) archive is still present. The archive's disk may have been unmounted since it was
+    /// attached.
     pub fn prepare_pruning(&self, reader: &BlockReader, segment: Segment) -> Result<(), ArchiveError> {
         let mut record = self.state().record.clone();
         let binding = record
@@ -167,6 +181,8 @@ impl ChannelArchive {
             .as_ref()
             .ok_or(ArchiveError::Missing(segment.first))?;
         self.bytes(&binding.marker, 0..1)?;
+        // An earlier attempt may have recorded the segment as a gap, and then failed to prune it.
+        record.remove_gaps_from(segment.first);
         for boundary in [segment.first, segment.end] {
             record.add_hash(boundary, &hash_before(reader, boundary)?);
         }
@@ -195,36 +211,30 @@ impl ChannelArchive {
     }
 
     fn list_open(&self, reader: &BlockReader, searches_gaps: bool) -> Result<(), ArchiveError> {
-        let first = reader.first();
+        let (first, on_disk) = (reader.first(), closed(reader).into_iter());
         let chain = PrunedChain {
             folder: reader.folder(),
             first: (first, self.short_hash_before(reader, first)?),
             kept: reader.kept(),
+            on_disk: on_disk
+                .filter_map(|segment| self.span(reader, segment).ok())
+                .collect(),
         };
-        let on_disk = closed(reader).into_iter();
-        let on_disk: Vec<_> = on_disk
-            .filter_map(|segment| self.span(reader, segment).ok())
-            .collect();
-        self.compare(&chain, &on_disk, searches_gaps)
+        self.compare(&chain, searches_gaps)
     }
 
     /// With `searches_gaps`, also looks for unknown objects among the blocks that were given up.
-    fn compare(
-        &self,
-        chain: &PrunedChain<'_>,
-        on_disk: &[Span],
-        searches_gaps: bool,
-    ) -> Result<(), ArchiveError> {
+    fn compare(&self, chain: &PrunedChain<'_>, searches_gaps: bool) -> Result<(), ArchiveError> {
         let names = self.archive.store.list(&self.channel);
         let listing = Listing::new(names.map_err(|source| self.store_error("list", "", source))?);
         let (first, loaded) = (chain.first.0, Record::load(chain.folder));
         let mut record = loaded.clone().ok().flatten().unwrap_or_default();
         record.add_hash(first, &chain.first.1.to_bytes());
         let mut spans = self.pruned_spans(chain, &listing, &mut record, searches_gaps);
-        let archived = on_disk.iter().filter_map(|span| listing.find(span));
+        let archived = chain.on_disk.iter().filter_map(|span| listing.find(span));
         spans.extend(archived.map(|span| (span.segment.first, span)));
         if loaded == Ok(None) && !spans.is_empty() {
-            // Without a record, a late join cannot be told from the loss of the oldest objects.
+            // Without a record, a late join is indistinguishable from the loss of the oldest objects.
             record.add_gap(0..listing.oldest.unwrap_or_default().min(first).0);
         }
         let mismatch = self.identify(&listing, &mut record, first, !spans.is_empty());
@@ -248,7 +258,7 @@ impl ChannelArchive {
         Ok(())
     }
 
-    /// Checks that the archive is that of `record`, and updates its location there.
+    /// Checks that the archive matches `record`, and updates the recorded location.
     fn identify(
         &self,
         listing: &Listing,
@@ -287,11 +297,22 @@ impl ChannelArchive {
             let known = known.filter_map(|number| Some((number, record.short_hash_before(number)?)));
             listing.leading_to([chain.first].into_iter().chain(known))
         };
-        let found = resolve(record);
-        let skipped = record.gaps.iter().filter(|_| !searches_gaps).cloned();
-        let gaps = BlockRanges::before(chain.first.0, found.values().map(Span::blocks).chain(skipped));
-        for gap in gaps.ranges() {
+        let gaps = |record: &Record| {
+            let skipped = record.gaps.iter().filter(|_| !searches_gaps).cloned();
+            BlockRanges::before(
+                chain.first.0,
+                resolve(record).values().map(Span::blocks).chain(skipped),
+            )
+        };
+        for gap in gaps(record).ranges() {
             self.search_gap(chain, listing, record, gap);
+        }
+        let has_chain =
+            !resolve(record).is_empty() || chain.on_disk.iter().any(|span| listing.find(span).is_some());
+        if has_chain && listing.is_one_chain() {
+            for gap in gaps(record).ranges() {
+                adopt_isolated(chain, listing, record, gap);
+            }
         }
         let spans = resolve(record);
         for (number, hash) in spans.values().flat_map(|span| [span.start(), span.end()]) {
@@ -303,16 +324,12 @@ impl ChannelArchive {
     /// Finds spans in `gap` whose boundaries were never recorded, as in an adopted archive: those that contain one of the ledger's
     /// kept blocks, and their successors.
     fn search_gap(&self, chain: &PrunedChain<'_>, listing: &Listing, record: &mut Record, gap: &Range<u64>) {
-        let is_unknown = |record: &Record, span: &Span| {
-            let Segment { first, end } = span.segment;
-            gap.start <= first.0 && end.0 < gap.end && record.short_hash_before(end).is_none()
-        };
         for span in listing.spans() {
-            if !is_unknown(record, span) || !self.has_kept_block(chain, span) {
+            if !is_unknown(record, gap, span) || !self.has_kept_block(chain, span) {
                 continue;
             }
             let mut next = Some(*span);
-            while let Some(span) = next.filter(|span| is_unknown(record, span)) {
+            while let Some(span) = next.filter(|span| is_unknown(record, gap, span)) {
                 record.add_hash(span.segment.end, &span.last.to_bytes());
                 next = listing.only_successor(&span);
             }
@@ -321,14 +338,32 @@ impl ChannelArchive {
 
     /// Compares the newest kept block within `span`: chains that share a genesis block differ only after it.
     fn has_kept_block(&self, chain: &PrunedChain<'_>, span: &Span) -> bool {
-        let number = chain
-            .kept
-            .iter()
-            .rfind(|number| span.blocks().contains(&number.0));
-        let Some(kept) = number.and_then(|number| kept::read(chain.folder, *number).ok()) else {
+        let number = chain.newest_kept_in(span);
+        let Some(kept) = number.and_then(|number| kept::read(chain.folder, number).ok()) else {
             return false;
         };
         let part = self.fetch(span, kept.number());
         part.is_ok_and(|blocks| blocks.iter().any(|block| block.hash() == kept.hash()))
+    }
+}
+
+/// Whether `span` is within `gap`, and no known hash determines whether it belongs to the chain.
+fn is_unknown(record: &Record, gap: &Range<u64>, span: &Span) -> bool {
+    let Segment { first, end } = span.segment;
+    gap.start <= first.0 && end.0 < gap.end && record.short_hash_before(end).is_none()
+}
+
+/// Adopts the spans in `gap` that missing objects separate from every known hash. Call this only if the archive shows
+/// no sign of another chain, such as a span that could be compared but did not match.
+fn adopt_isolated(chain: &PrunedChain<'_>, listing: &Listing, record: &mut Record, gap: &Range<u64>) {
+    let overlaps = |span: &&Span| span.segment.first.0 < gap.end && gap.start < span.segment.end.0;
+    let spans: Vec<_> = listing.spans().filter(overlaps).collect();
+    if spans
+        .iter()
+        .all(|span| is_unknown(record, gap, span) && chain.newest_kept_in(span).is_none())
+    {
+        for span in spans {
+            record.add_hash(span.segment.end, &span.last.to_bytes());
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the objects of one chain among the names in an archive. Pure.
+//! Finds the objects of one chain among the names in an archive. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use protos::BlockNumber;
 
 use super::manifest::{ShortHash, Span, parse_object_name};
 
-/// A place in a chain: a block number, and the hash of the block before it.
+/// A position in a chain: a block number and the hash of the previous block.
 pub(super) type Boundary = (BlockNumber, ShortHash);
 
 /// The names in the folder of a channel, which several chains may share.
@@ -15,7 +15,7 @@ pub(super) struct Listing {
     names: BTreeSet<String>,
     /// The newest revision of each span that has both a manifest and an object.
     spans: BTreeMap<(Boundary, Boundary), Span>,
-    /// For each end: the block at which the longest run of spans to it begins, and the last span of that run.
+    /// Maps each end boundary to the first block and the last span of the longest run of spans that leads to it.
     runs: BTreeMap<Boundary, (BlockNumber, Span)>,
     /// The first block that any name mentions.
     pub(super) oldest: Option<BlockNumber>,
@@ -63,7 +63,13 @@ impl Listing {
         self.spans.values()
     }
 
-    /// The span that continues `span`, unless there are none or several.
+    /// Whether all spans fit into one chain: none overlap, and adjacent ones link.
+    pub(super) fn is_one_chain(&self) -> bool {
+        let mut pairs = self.spans().zip(self.spans().skip(1));
+        pairs.all(|(span, next)| span.segment.end < next.segment.first || span.end() == next.start())
+    }
+
+    /// Returns the span that continues `span`, if there is exactly one.
     pub(super) fn only_successor(&self, span: &Span) -> Option<Span> {
         let later = self.spans.range((span.end(), Boundary::default())..);
         let mut successors = later.take_while(|((start, _), _)| *start == span.end());
@@ -71,7 +77,8 @@ impl Listing {
         successors.next().is_none().then_some(*successor)
     }
 
-    /// The spans that lead to one of the `trusted` boundaries, which must be descending, by their first blocks.
+    /// Returns the spans that lead to one of the `trusted` boundaries, keyed by first block. The boundaries must be in
+    /// descending order.
     pub(super) fn leading_to(&self, trusted: impl Iterator<Item = Boundary>) -> BTreeMap<BlockNumber, Span> {
         let (mut found, mut reached) = (BTreeMap::new(), BlockNumber(u64::MAX));
         for mut boundary in trusted {

@@ -1,7 +1,8 @@
-//! The file `archive.v1` in a channel's folder: which archive has the pruned blocks, and which blocks it need not have.
+//! The file `archive.v1` in a channel's folder. It records which archive holds the pruned blocks, and which blocks that
+//! archive is not required to hold.
 //!
-//! Every block before the ledger's first one is either in the archive or in a gap of this record. Only a ledger that was pruned
-//! by a version without the record has none.
+//! Every block before the ledger's first block is either in the archive or in a gap of this record. The record is
+//! missing only if an older version pruned the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::manifest::ShortHash;
 use super::{ArchiveError, AuditError, BlockRanges};
-use crate::disk::{Directory, clear, read_exact_at};
+use crate::disk::{Directory, read_exact_at, replace};
 use crate::reader::{BlockReader, Segment};
 
 const FILE: &str = "archive.v1";
@@ -25,7 +26,8 @@ const BYTES_MAX: u64 = 128 << 20;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Record {
     pub(super) archive: Option<Binding>,
-    /// Blocks that the archive need not have: from before a late join, pruned without it, or given up by an operator.
+    /// Blocks that the archive is not required to hold: blocks from before a late join, blocks pruned without being
+    /// archived, and blocks whose loss an operator accepted.
     pub(super) gaps: Vec<Range<u64>>,
     /// The first blocks of the objects that failed verification, so that a restart does not resume pruning.
     pub(super) failed: BTreeSet<u64>,
@@ -69,11 +71,7 @@ impl Record {
 
     /// Replaces the file atomically and durably.
     pub(crate) fn write(&self, folder: &dyn Directory) -> io::Result<()> {
-        clear(folder, UNFINISHED);
-        let file = folder.create(UNFINISHED)?;
-        file.write_at(0, &[&serde_json::to_vec(self)?])?;
-        file.sync()?;
-        folder.rename(UNFINISHED, FILE)?;
+        replace(folder, UNFINISHED, FILE, &[&serde_json::to_vec(self)?])?;
         folder.sync_dir()
     }
 
@@ -95,6 +93,14 @@ impl Record {
     pub(super) fn add_gap(&mut self, gap: Range<u64>) {
         let gaps: BlockRanges = self.gaps.drain(..).chain([gap]).collect();
         self.gaps = gaps.ranges().to_vec();
+    }
+
+    /// Removes the gaps starting at block `first`.
+    pub(super) fn remove_gaps_from(&mut self, first: BlockNumber) {
+        self.gaps.retain_mut(|gap| {
+            gap.end = gap.end.min(first.0);
+            gap.start < gap.end
+        });
     }
 
     /// Remembers the hash of the block before `number`, unless at least as many bytes of it are known.

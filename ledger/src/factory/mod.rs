@@ -4,8 +4,8 @@
 //! <location>/ordain.lock                        held while the process lives
 //!            chains/<channel>/                  a channel's segment files
 //!            chains/.import-<channel>/          an import that is not finished
-//!            index-v2/                          where blocks are, one database for all channels
-//!            index/                             the same of earlier versions, left for them
+//!            index-v2/                          block locations, one database for all channels
+//!            index/                             the index of earlier versions, kept for downgrades
 //!            pendingops/remove/<channel>.remove a removal that has begun
 //! ```
 
@@ -23,7 +23,7 @@ use protos::ChannelId;
 
 use crate::disk::{Directory, EntryKind, LockGuard, RealDisk};
 use crate::foreign;
-use crate::index::{Index, MemoryIndex, SledIndex};
+use crate::index::{Index, IndexError, MemoryIndex, SledIndex};
 use crate::reader::{BlockReader, Shared};
 use crate::segment;
 use crate::segment::recover::Damage;
@@ -36,31 +36,27 @@ pub use import::{ChainImport, ImportError, UNFINISHED_PREFIX};
 /// Held while a process uses the folder.
 pub const LOCK_FILE: &str = "ordain.lock";
 const CHAINS: &str = "chains";
-/// The folder of the index. What is in it can be made again from the chains.
+/// The index folder. Its content can be rebuilt from the chains.
 pub const INDEX: &str = "index-v2";
-/// That of earlier versions.
+/// The index folder of earlier versions.
 pub const OLDER_INDEX: &str = "index";
 const PENDING: &str = "pendingops";
 const PENDING_REMOVE: &str = "remove";
 
-/// Deletes data about a channel outside of its ledger when the channel is removed. The error is a text.
-pub type RemovalHook<'a> = &'a dyn Fn(&ChannelId) -> Result<(), String>;
-
-#[expect(clippy::unnecessary_wraps, reason = "it stands for one that may fail")]
-fn no_hook(_channel: &ChannelId) -> Result<(), String> {
-    Ok(())
-}
+/// The error of a [`RemovalHook`].
+pub type HookError = Box<dyn std::error::Error + Send + Sync>;
+/// Deletes data about a channel outside of its ledger when the channel is removed.
+pub type RemovalHook<'a> = &'a dyn Fn(&ChannelId) -> Result<(), HookError>;
 
 /// Where and how a node stores its chains.
 #[derive(Clone, Debug)]
 pub struct LedgerOptions {
-    /// The data folder; made with its parents when missing.
+    /// The data folder. Created with its parents if missing.
     pub location: PathBuf,
-    /// Size in bytes at which a segment file is followed by the next one. Default 64 MiB. Takes effect for
-    /// the file that grows, too.
+    /// The size in bytes at which a new segment file is started. Default 64 MiB. Also applies to the active file.
     pub segment_bytes_max: u64,
-    /// Bytes of the newest blocks kept in memory for each channel. Default 4 MiB; of the four newest blocks twice
-    /// that, and the newest whatever its size.
+    /// Size of each channel's cache of the newest blocks, in bytes. Default 4 MiB. The four newest blocks may use twice
+    /// that, and the newest block is always cached.
     pub cache_bytes_max: usize,
 }
 
@@ -82,28 +78,28 @@ impl LedgerOptions {
     }
 }
 
-/// How the index was found.
+/// The state of the index at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IndexState {
     Opened,
-    /// Could not be read and was begun anew.
+    /// The index was unreadable and was recreated.
     Replaced {
         reason: String,
     },
-    /// Cannot be kept on disk at all; held in memory.
+    /// The index cannot be stored on disk, and is held in memory.
     InMemory {
         reason: String,
     },
 }
 
-/// What the factory knows of a channel.
+/// The state of a channel in the factory.
 #[derive(Debug)]
 enum Channel {
-    /// Its folder exists.
+    /// The channel's folder exists.
     Present,
-    /// It is being opened or removed.
+    /// The channel is being opened or removed.
     Busy,
-    /// It was opened; the second one lives as long as the writer.
+    /// The channel was opened. The second reference is alive as long as the writer is.
     Opened(Weak<Shared>, Weak<()>),
     /// A removal has begun and failed for this reason.
     HalfRemoved(String),
@@ -132,14 +128,14 @@ pub struct LedgerFactory {
 }
 
 impl LedgerFactory {
-    /// Opens the data folder, made when missing, and finishes removals that a crash has interrupted.
+    /// Opens the data folder, creating it if it is missing, and finishes removals that a crash interrupted.
     ///
     /// # Errors
     /// - [`FactoryError::Locked`]: another process uses it.
-    /// - [`FactoryError::Foreign`]: it is one of the reference implementation. Nothing was changed.
-    /// - [`FactoryError::Disk`]: as the operating system says.
+    /// - [`FactoryError::Foreign`]: the folder was written by Fabric. Nothing was changed.
+    /// - [`FactoryError::Disk`]: an I/O error occurred.
     pub fn open(options: LedgerOptions) -> Result<Self, FactoryError> {
-        Self::open_with(options, &no_hook)
+        Self::open_with(options, &|_| Ok(()))
     }
 
     /// Like [`open`](Self::open); `hook` is called for each channel whose removal is finished, see
@@ -160,14 +156,14 @@ impl LedgerFactory {
         Self::with_lock(&root, index, state, options, lock, hook)
     }
 
-    /// Like [`open`](Self::open) on any disk and with any index; `options.location` is not looked at.
+    /// Like [`open`](Self::open), with any disk and index. Ignores `options.location`.
     pub fn open_on(
         root: &Arc<dyn Directory>,
         index: Arc<dyn Index>,
         options: LedgerOptions,
     ) -> Result<Self, FactoryError> {
         let lock = take_lock(&**root)?;
-        Self::with_lock(root, index, IndexState::Opened, options, lock, &no_hook)
+        Self::with_lock(root, index, IndexState::Opened, options, lock, &|_| Ok(()))
     }
 
     fn with_lock(
@@ -200,13 +196,13 @@ impl LedgerFactory {
         Ok(factory)
     }
 
-    /// How the index was found; for the log.
+    /// The state of the index at startup, for logging.
     pub fn index_state(&self) -> &IndexState {
         &self.index_state
     }
 
-    /// The data folder itself, for other files such as join blocks in `pendingops/join`. A channel's folder
-    /// is removed with the channel, whatever is in it.
+    /// Returns the data folder, for storing other files such as join blocks in `pendingops/join`. Removing a channel
+    /// deletes the channel's folder and all of its contents.
     pub fn root(&self) -> &Arc<dyn Directory> {
         &self.root
     }
@@ -216,7 +212,7 @@ impl LedgerFactory {
         self.lock_channels().keys().cloned().collect()
     }
 
-    /// Opens a channel's chain, at height 0 if there is none, and repairs what a crash has left.
+    /// Opens a channel's chain, or creates an empty one, and performs crash recovery.
     ///
     /// # Errors
     /// - [`OpenError::AlreadyOpen`]: its writer exists.
@@ -236,8 +232,8 @@ impl LedgerFactory {
         })
     }
 
-    /// A reader of the blocks before `damage`, which [`open_channel`](Self::open_channel) has found: a chain of
-    /// that height, which never grows. Changes nothing on disk.
+    /// Returns a reader of the blocks before the `damage` that [`open_channel`](Self::open_channel) reported. Its
+    /// height never grows. Changes nothing on disk.
     pub fn read_before(&self, channel: &ChannelId, damage: &Damage) -> Result<BlockReader, OpenError> {
         self.claim_to_open(channel)?;
         let shared = self.chain_folder(channel).map_err(|source| StoreError::Disk {
@@ -257,7 +253,7 @@ impl LedgerFactory {
         Ok(BlockReader::new(shared))
     }
 
-    /// Opening can take long, so the table of channels is not locked meanwhile.
+    /// Opening can be slow, so the channel is marked busy instead of keeping the table locked.
     fn claim_to_open(&self, channel: &ChannelId) -> Result<(), OpenError> {
         let mut channels = self.lock_channels();
         let channel = channel.clone();
@@ -282,7 +278,7 @@ impl LedgerFactory {
         BlockStore::open(channel, folder, Arc::clone(&self.index), self.options.limits())
     }
 
-    /// A channel's folder; its name is durable.
+    /// Returns a channel's folder, creating it durably if necessary.
     fn chain_folder(&self, channel: &ChannelId) -> io::Result<Arc<dyn Directory>> {
         let existed = has_entry(&*self.chains, channel.as_str())?;
         let folder = self.chains.folder(channel.as_str())?;
@@ -292,18 +288,18 @@ impl LedgerFactory {
         Ok(folder)
     }
 
-    /// Removes a channel's blocks and its part of the index, for good. Its writer must have been dropped;
-    /// its readers say from now on that the channel is gone.
+    /// Permanently removes a channel's blocks and index entries. Its writer must have been dropped. Its readers then
+    /// report that the channel was removed.
     ///
-    /// A marker is made first: once it is there, a crash or an error only delays the removal until the next
-    /// call or the next start.
+    /// A marker is written first. Once it exists, a crash or an error only delays the removal until the next call or
+    /// the next start.
     pub fn remove(&self, channel: &ChannelId) -> Result<(), RemoveError> {
-        self.remove_with(channel, &no_hook)
+        self.remove_with(channel, &|_| Ok(()))
     }
 
-    /// Like [`remove`](Self::remove); `hook` deletes other data about the channel. It is called once the
-    /// marker is durable, before any block is deleted, perhaps more than once; its error leaves the removal
-    /// pending.
+    /// Like [`remove`](Self::remove), but also calls `hook` to delete the channel's other data. The hook is called
+    /// after the marker is durable and before any block is deleted, possibly more than once. If the hook fails, the
+    /// removal stays pending.
     pub fn remove_with(&self, channel: &ChannelId, hook: RemovalHook<'_>) -> Result<(), RemoveError> {
         let before = self.claim_to_remove(channel)?;
         if let Err(error) = self.refuse_foreign(channel) {
@@ -326,7 +322,7 @@ impl LedgerFactory {
         removed
     }
 
-    /// Answers what was known of the channel before.
+    /// Marks the channel busy, and returns its previous state.
     fn claim_to_remove(&self, channel: &ChannelId) -> Result<Channel, RemoveError> {
         let mut channels = self.lock_channels();
         match channels.get_mut(channel) {
@@ -345,21 +341,21 @@ impl LedgerFactory {
         make_marker(&*self.markers, channel).map_err(|source| remove_error(channel, source))
     }
 
-    /// Everything after the marker; each step may be done twice.
+    /// Performs the steps after the marker is written. Each step is idempotent.
     fn finish_removal(&self, channel: &ChannelId, hook: RemovalHook<'_>) -> Result<(), RemoveError> {
         self.refuse_foreign(channel)?;
-        hook(channel).map_err(|reason| RemoveError::Hook {
+        hook(channel).map_err(|source| RemoveError::Hook {
             channel: channel.clone(),
-            reason,
+            source,
         })?;
-        // What a damaged index keeps is forgotten when the channel begins anew.
+        // Entries left in a corrupt index are discarded when the channel is recreated.
         let _ = self.index.forget(channel);
         remove_folder(&self.chains, channel.as_str())
             .and_then(|()| remove_marker(&*self.markers, channel))
             .map_err(|source| remove_error(channel, source))
     }
 
-    /// A folder of the reference implementation is not ours to remove.
+    /// Refuses to remove a folder that Fabric wrote.
     fn refuse_foreign(&self, channel: &ChannelId) -> Result<(), RemoveError> {
         let exists = has_entry(&*self.chains, channel.as_str());
         if !exists.map_err(|source| remove_error(channel, source))? {
@@ -390,7 +386,7 @@ impl LedgerFactory {
         Ok(())
     }
 
-    /// Finishes removals that an earlier process had begun. One that fails stays pending.
+    /// Finishes removals that an earlier process began. A removal that fails stays pending.
     fn finish_removals(&self, hook: RemovalHook<'_>) {
         let mut channels = self.lock_channels();
         channels.retain(|channel, known| {
@@ -413,7 +409,7 @@ impl LedgerFactory {
 }
 
 impl Drop for LedgerFactory {
-    /// If this fails, the next start reads some blocks again.
+    /// Flushes the index. If the flush fails, the next start rereads some blocks.
     fn drop(&mut self) {
         let _ = self.index.flush();
     }
@@ -438,7 +434,7 @@ fn remove_error(channel: &ChannelId, source: io::Error) -> RemoveError {
 fn take_lock(root: &dyn Directory) -> Result<Box<dyn LockGuard>, FactoryError> {
     let location = root.path();
     let taken = root.lock(LOCK_FILE).or_else(|error| {
-        // An empty folder may stand in its place.
+        // An empty folder may have the lock file's name.
         root.remove_folder(LOCK_FILE).map_err(|_| error)?;
         root.lock(LOCK_FILE)
     });
@@ -448,7 +444,7 @@ fn take_lock(root: &dyn Directory) -> Result<Box<dyn LockGuard>, FactoryError> {
     })
 }
 
-/// Makes the folders of chains and of removal markers, durable with their names.
+/// Durably creates the folders for chains and removal markers.
 fn make_folders(root: &Arc<dyn Directory>) -> io::Result<(Arc<dyn Directory>, Arc<dyn Directory>)> {
     let chains = root.folder(CHAINS)?;
     let pending = root.folder(PENDING)?;
@@ -465,7 +461,7 @@ fn open_index(location: &Path) -> (Arc<dyn Index>, IndexState) {
     let open = || SledIndex::open_beside(&path, location.join(OLDER_INDEX));
     let first = match open() {
         Ok(index) => return (Arc::new(index), IndexState::Opened),
-        Err(error) if error.is_in_use() => return in_memory(&error),
+        Err(error @ IndexError::InUse(_)) => return in_memory(&error),
         Err(error) => error.to_string(),
     };
     if let Err(error) = std::fs::remove_dir_all(&path).and_then(|()| RealDisk::open(&path)) {

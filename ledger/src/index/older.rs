@@ -1,8 +1,8 @@
-//! The index of versions up to 0.x, which has an entry for each block, in a folder beside ours.
+//! The index of versions up to 0.x, which has an entry for each block and is stored next to the current index.
 //!
-//! It is kept, so that such a version can be used again and reads only the newer blocks. After a change of
-//! versions either index may be wrong, as a channel may have been removed and created again: it would then
-//! have more blocks than there are. So
+//! The older index is kept so that after a downgrade only the newer blocks must be read. After a version change either
+//! index may be wrong: a channel may have been removed and recreated, so that the index lists more blocks than exist.
+//! Therefore:
 //!
 //! * this version deletes the older index when a channel is removed or created, and
 //! * rebuilds its own index if the older one has changed.
@@ -12,11 +12,11 @@ use std::io;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-/// The file that every change of it writes to.
+/// The file that every change to the older index modifies.
 const FILE: &str = "db";
 
 /// A fingerprint that changes with each write. Empty if there is no such index.
-pub(super) fn look(folder: &Path) -> Vec<u8> {
+pub(super) fn fingerprint(folder: &Path) -> Vec<u8> {
     let Ok(data) = fs::metadata(folder.join(FILE)) else {
         return Vec::new();
     };

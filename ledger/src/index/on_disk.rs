@@ -11,7 +11,7 @@ use crate::segment::RecordLocation;
 
 /// Memory sled may use for its pages, for all channels together.
 const SLED_CACHE_BYTES: u64 = 16 << 20;
-/// How often, and how far apart, opening is tried while the file is locked: 2 seconds in all.
+/// Number of attempts, and their interval, to open a locked database: 2 seconds in total.
 const LOCK_TRIES: u32 = 200;
 const LOCK_WAIT: Duration = Duration::from_millis(10);
 /// The file with sled's log.
@@ -23,21 +23,22 @@ const LOCATION_BYTES: usize = 24;
 
 impl From<sled::Error> for IndexError {
     fn from(error: sled::Error) -> Self {
-        Self {
-            in_use: is_locked(&error),
-            ..Self::new(&error)
+        if is_locked(&error) {
+            Self::InUse(error)
+        } else {
+            Self::Database(error)
         }
     }
 }
 
-/// sled has no error kind for it.
+/// Matches the message, because sled has no error kind for this case.
 fn is_locked(error: &sled::Error) -> bool {
     matches!(error, sled::Error::Io(io) if io.to_string().contains("could not acquire lock"))
 }
 
-/// The index on disk: one sled database, a tree a channel, big-endian number -> location.
+/// The on-disk index: one sled database with one tree per channel, which maps big-endian block numbers to locations.
 ///
-/// sled may panic on a damaged file or a failing disk; that ends here as an [`IndexError`].
+/// sled may panic on a corrupt file or a failing disk. Such panics are converted to [`IndexError`].
 #[derive(Debug)]
 pub struct SledIndex {
     database: sled::Db,
@@ -46,8 +47,8 @@ pub struct SledIndex {
 }
 
 impl SledIndex {
-    /// Opens or makes the database in the folder `path`. An error also when there was something and sled
-    /// would begin anew over it.
+    /// Opens or creates the database in the folder `path`. Also fails if sled cannot recover an existing database and
+    /// would start from scratch.
     pub fn open(path: &Path) -> Result<Self, IndexError> {
         let existed = std::fs::metadata(path.join(SLED_FILE)).is_ok_and(|data| data.len() > 0);
         // No flushing thread: the store calls `flush`.
@@ -57,7 +58,7 @@ impl SledIndex {
             .flush_every_ms(None);
         let database = guarded(|| open_when_free(&config))?;
         if existed && !database.was_recovered() {
-            return Err(IndexError::new("nothing in it can be read"));
+            return Err(IndexError::Corrupt("the existing database is unreadable"));
         }
         Ok(Self {
             database,
@@ -65,10 +66,10 @@ impl SledIndex {
         })
     }
 
-    /// Like [`open`](Self::open), where earlier versions keep an index of their own in the folder `older`.
+    /// Like [`open`](Self::open), for a data folder in which earlier versions keep their index in `older`.
     ///
-    /// An error also when that has changed since this one was open last: such a version has run in between, and may have
-    /// removed a channel and begun it anew, so that nothing in here counts.
+    /// Also fails if the older index has changed since this one was last open. An earlier version has then run in
+    /// between and may have recreated a channel, so this index cannot be trusted.
     pub fn open_beside(path: &Path, older: PathBuf) -> Result<Self, IndexError> {
         let index = Self {
             older: Some(older),
@@ -76,23 +77,20 @@ impl SledIndex {
         };
         match guarded(|| index.database.get(OLDER_KEY))? {
             None => index.remember_older()?,
-            Some(known) if *known == *index.look_at_older() => {}
+            Some(known) if *known == *index.older_fingerprint() => {}
             Some(_) => {
-                return Err(IndexError {
-                    outdated: true,
-                    ..IndexError::new("an earlier version has used the data folder since")
-                });
+                return Err(IndexError::Outdated);
             }
         }
         Ok(index)
     }
 
-    fn look_at_older(&self) -> Vec<u8> {
-        self.older.as_deref().map(older::look).unwrap_or_default()
+    fn older_fingerprint(&self) -> Vec<u8> {
+        self.older.as_deref().map(older::fingerprint).unwrap_or_default()
     }
 
     fn remember_older(&self) -> Result<(), IndexError> {
-        guarded(|| self.database.insert(OLDER_KEY, self.look_at_older()))?;
+        guarded(|| self.database.insert(OLDER_KEY, self.older_fingerprint()))?;
         self.flush()
     }
 
@@ -101,10 +99,10 @@ impl SledIndex {
     }
 }
 
-/// A dropped database releases its file a little later, on a thread of its own.
+/// Retries while the database is locked: a dropped database releases its file asynchronously, on a background thread.
 #[expect(
     clippy::disallowed_methods,
-    reason = "only while starting, and only when an earlier one in the same process lets go"
+    reason = "only at startup, while an earlier instance in this process releases its lock"
 )]
 fn open_when_free(config: &sled::Config) -> sled::Result<sled::Db> {
     for _ in 0..LOCK_TRIES {
@@ -120,7 +118,7 @@ fn open_when_free(config: &sled::Config) -> sled::Result<sled::Db> {
 fn guarded<T>(run: impl FnOnce() -> sled::Result<T>) -> Result<T, IndexError> {
     match catch_unwind(AssertUnwindSafe(run)) {
         Ok(result) => Ok(result?),
-        Err(_) => Err(IndexError::new("the database failed")),
+        Err(_) => Err(IndexError::Corrupt("the database failed")),
     }
 }
 
@@ -168,7 +166,7 @@ impl Index for SledIndex {
         match &self.older {
             None => self.flush(),
             Some(older) => {
-                older::remove(older).map_err(|error| IndexError::new(&error))?;
+                older::remove(older)?;
                 self.remember_older()
             }
         }
@@ -190,7 +188,7 @@ fn encode(location: &RecordLocation) -> [u8; LOCATION_BYTES] {
 }
 
 fn decode(key: &[u8], value: &[u8]) -> Result<Entry, IndexError> {
-    let number = <[u8; 8]>::try_from(key).map_err(|_| IndexError::new("a key is not a block number"))?;
+    let number = <[u8; 8]>::try_from(key).map_err(|_| IndexError::Corrupt("a key is not a block number"))?;
     Ok((BlockNumber(u64::from_be_bytes(number)), decode_location(value)?))
 }
 
@@ -202,6 +200,6 @@ fn decode_location(bytes: &[u8]) -> Result<RecordLocation, IndexError> {
             offset: u64::from_be_bytes(*offset),
             len: u64::from_be_bytes(*len),
         }),
-        _ => Err(IndexError::new("a value is not a record location")),
+        _ => Err(IndexError::Corrupt("a value is not a record location")),
     }
 }

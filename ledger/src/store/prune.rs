@@ -1,7 +1,7 @@
 //! Deletes the oldest segment files of a chain.
 //!
-//! The order is: the blocks that stay are copied and synced; the mark is made and synced; the files are deleted. So a crash leaves
-//! the chain as it was, or pruned with files that the next start deletes.
+//! The kept blocks are copied and synced, then the marker is created and synced, and then the files are deleted. A
+//! crash therefore leaves the chain either unchanged, or pruned with leftover files that the next start deletes.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,23 +14,23 @@ use crate::kept;
 use crate::reader::{BlockReader, ReadError};
 use crate::segment::file_name;
 
-/// Why blocks were not pruned. All of them can still be read.
+/// An error from pruning. All blocks remain readable.
 #[derive(Debug, thiserror::Error)]
 pub enum PruneError {
-    #[error("no segment file with blocks begins with block {0}")]
+    #[error("no non-empty segment file starts at block {0}")]
     NoSegment(BlockNumber),
-    /// A block that has to stay, or that says which ones have to.
+    /// A block that must be kept, or that identifies the blocks to keep, cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    #[error("block {0} does not say which config it was made under")]
+    #[error("cannot read the last config index of block {0}")]
     NoLastConfig(BlockNumber),
-    #[error("cannot write the blocks that stay: {0}")]
+    #[error("cannot write the retained blocks: {0}")]
     Disk(#[from] io::Error),
 }
 
 impl BlockStore {
-    /// Deletes the segment files before the one that begins with block `end`. Of their blocks these stay: 0 and 1, each config block
-    /// and the one before it, and the one before `end`. The height does not change.
+    /// Deletes the segment files before the one that begins with block `end`. Keeps blocks 0 and 1, each config block
+    /// and its predecessor, and the block before `end`. The height does not change.
     pub fn prune(&mut self, end: BlockNumber) -> Result<(), PruneError> {
         let reader = self.reader();
         let (first, segments) = (reader.first(), self.shared.locator.segments());
@@ -58,7 +58,7 @@ impl BlockStore {
         Ok(())
     }
 
-    /// Writes a [kept](crate::BlockReader::kept) block anew, durably. It must have been verified.
+    /// Durably rewrites a [kept](crate::BlockReader::kept) block, which must have been verified.
     pub fn replace_kept(&mut self, block: &SealedBlock) -> io::Result<()> {
         kept::write(&*self.folder, block)?;
         self.folder.sync_dir()
@@ -66,7 +66,8 @@ impl BlockStore {
 }
 
 impl BlockReader {
-    /// The blocks that [`BlockStore::prune`] would keep of those before `end`, from the one before the first on.
+    /// Returns the blocks before `end` that [`BlockStore::prune`] would keep, starting with the predecessor of the
+    /// first block.
     pub fn to_keep(&self, end: BlockNumber) -> Result<BTreeSet<BlockNumber>, PruneError> {
         kept::to_keep(self.first(), end, |number| self.last_config(number))
     }

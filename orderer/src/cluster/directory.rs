@@ -1,4 +1,4 @@
-//! Which peers may call for which channel, and as which consenter.
+//! Maps the peers authorized for each channel to their consenter IDs.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -13,25 +13,46 @@ use super::counters::RefusalReason;
 use super::link::Link;
 use super::tls_key::TlsKey;
 
-/// A peer that opens streams for hundreds of channels counts as alive once within this time.
+/// Debounce interval for liveness signals from a peer that opens streams for hundreds of channels.
 const LIVENESS_DEBOUNCE: Duration = Duration::from_millis(50);
 
-/// The peers of all channels, by the keys that prove who they are.
+/// Why the first message of a stream does not authenticate its sender.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AuthError {
+    #[error(transparent)]
+    Decode(#[from] prost::DecodeError),
+    #[error("the first message is not a NodeAuthRequest")]
+    NoRequest,
+    #[error("this node is not a consenter of the channel")]
+    UnknownChannel,
+    #[error("the channel does not use BFT")]
+    NotBft,
+    #[error("the request is addressed to consenter {to}, but this node is consenter {own}")]
+    OtherCallee { to: ConsenterId, own: ConsenterId },
+    #[error("consenter {0} is not a peer of this node in the channel")]
+    UnknownCaller(ConsenterId),
+    #[error("the request from consenter {0} is bound to a different TLS session")]
+    OtherSession(ConsenterId),
+    #[error("the request does not match the enrolment key of consenter {0} in the channel config")]
+    OtherKey(ConsenterId),
+}
+
+/// The peers of all channels, indexed by their authentication keys.
 #[derive(Debug, Default)]
 pub(super) struct Directory {
     channels: RwLock<HashMap<ChannelId, Callers>>,
     /// When each peer last called.
-    heard: Mutex<HashMap<CallerKey, Instant>>,
-    /// Peers that run other software.
+    last_call: Mutex<HashMap<CallerKey, Instant>>,
+    /// Peers that run another implementation.
     others: Mutex<HashSet<CallerKey>>,
 }
 
 /// The peers that may call for a channel.
 #[derive(Debug)]
 pub(super) struct Callers {
-    /// The transport of the channel that set them.
+    /// Identifies the channel transport that registered these peers.
     pub(super) token: u64,
-    /// The id of this node, where calls name it.
+    /// This node's ID, for protocols that address calls by ID.
     pub(super) own: Option<ConsenterId>,
     pub(super) peers: HashMap<CallerKey, Caller>,
 }
@@ -58,7 +79,7 @@ impl Directory {
         self.channels.write().insert(channel.clone(), callers);
     }
 
-    /// Removes the peers that the transport `token` has set, and not those of a later one.
+    /// Removes the peers registered by transport `token`, unless a later transport has replaced them.
     pub(super) fn remove(&self, channel: &ChannelId, token: u64) {
         let mut channels = self.channels.write();
         if channels
@@ -83,27 +104,25 @@ impl Directory {
         Ok((channel.clone(), caller.id))
     }
 
-    /// The enrolment key of consenter `from` of `channel`, who calls this node as consenter `to`. The error says why there
-    /// is none.
+    /// Returns the enrolment key of consenter `from` of `channel`. `to` is the ID by which the caller addresses this
+    /// node.
     pub(super) fn enrolment_key(
         &self,
         channel: &str,
         from: ConsenterId,
         to: ConsenterId,
-    ) -> Result<Arc<PublicKey>, String> {
+    ) -> Result<Arc<PublicKey>, AuthError> {
         let channels = self.channels.read();
-        let callers = channels.get(channel).ok_or("the channel is not ordered here")?;
-        let own = callers.own.ok_or("it is no BFT channel")?;
+        let callers = channels.get(channel).ok_or(AuthError::UnknownChannel)?;
+        let own = callers.own.ok_or(AuthError::NotBft)?;
         if own != to {
-            return Err(format!(
-                "it calls consenter {to}, and this node is consenter {own}"
-            ));
+            return Err(AuthError::OtherCallee { to, own });
         }
         let key = callers.peers.keys().find_map(|key| match key {
             CallerKey::Enrolment(id, key) if *id == from => Some(Arc::clone(key)),
             _ => None,
         });
-        key.ok_or_else(|| format!("the channel has no other consenter {from}"))
+        key.ok_or(AuthError::UnknownCaller(from))
     }
 
     /// The consenters of `channel` with their keys, for the log.
@@ -130,7 +149,7 @@ impl Directory {
         channels.values().any(|callers| callers.peers.contains_key(key))
     }
 
-    /// Notes which software a peer runs.
+    /// Records whether a peer runs another implementation.
     pub(super) fn runs(&self, key: &CallerKey, is_other: bool) {
         if !is_other {
             self.others.lock().remove(key);
@@ -139,7 +158,7 @@ impl Directory {
         }
     }
 
-    /// Whether a consenter of `channel` runs other software, by its last call.
+    /// Returns whether a consenter of `channel` runs another implementation, based on its last call.
     pub(super) fn is_other_software(&self, channel: &ChannelId, id: ConsenterId) -> bool {
         let channels = self.channels.read();
         let mut peers = channels
@@ -150,8 +169,9 @@ impl Directory {
         key.is_some_and(|key| self.others.lock().contains(key))
     }
 
-    /// Notes a call of the peer with `key`: connections and streams to it are tried again at once. Ignores strangers.
-    pub(super) fn heard_of(&self, key: &CallerKey, now: Instant) {
+    /// Records a call from the peer with `key` and immediately retries connections and streams to it. Ignores unknown
+    /// keys.
+    pub(super) fn record_call(&self, key: &CallerKey, now: Instant) {
         if !self.knows(key) || !self.is_due(key, now) {
             return;
         }
@@ -165,12 +185,12 @@ impl Directory {
     }
 
     fn is_due(&self, key: &CallerKey, now: Instant) -> bool {
-        let mut heard = self.heard.lock();
-        let last = heard.get(key).copied();
+        let mut last_call = self.last_call.lock();
+        let last = last_call.get(key).copied();
         let due = last.is_none_or(|last| now.saturating_duration_since(last) >= LIVENESS_DEBOUNCE);
         if due {
-            heard.retain(|_, last| now.saturating_duration_since(*last) < LIVENESS_DEBOUNCE);
-            heard.insert(key.clone(), now);
+            last_call.retain(|_, last| now.saturating_duration_since(*last) < LIVENESS_DEBOUNCE);
+            last_call.insert(key.clone(), now);
         }
         due
     }
@@ -180,7 +200,7 @@ impl fmt::Display for CallerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tls(key) => write!(f, "key {key}"),
-            Self::Enrolment(..) => f.write_str("known by its enrolment key, on a BFT channel"),
+            Self::Enrolment(..) => f.write_str("identified by its enrolment key on a BFT channel"),
         }
     }
 }

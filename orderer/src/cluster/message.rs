@@ -1,10 +1,11 @@
-//! [`ClusterMessage`] from and to `orderer.StepRequest` and `orderer.ClusterNodeServiceStepRequest`
+//! Converts [`ClusterMessage`] to and from `orderer.StepRequest` and `orderer.ClusterNodeServiceStepRequest`
 //! (`docs/spec/wire.md` §9), without copying large payloads.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use consensus::transport::{ClusterMessage, ForwardMark};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
+use protos::limits::LimitError;
 use protos::wire::orderer::cluster_node_service_step_request::Payload as NodePayload;
 use protos::wire::orderer::step_request::Payload;
 use protos::wire::orderer::{
@@ -27,17 +28,18 @@ const SUBMIT_PAYLOAD: u32 = 3;
 const NODE_CONSENSUS_PAYLOAD: u32 = 1;
 /// Field of `NodeTransactionOrderRequest`.
 const NODE_SUBMIT_PAYLOAD: u32 = 2;
-/// Shorter payloads are copied behind one another.
+/// Payloads below this size are copied into a contiguous buffer.
 const COPIED_BYTES_MAX: usize = 4 << 10;
 
-/// A `ClusterNodeServiceStepRequest` with an envelope, as [`OrderRequest`] has that.
+/// A `ClusterNodeServiceStepRequest` that carries an [`OrderRequest`].
 #[derive(Clone, PartialEq, prost::Message)]
 struct OrderStep {
     #[prost(message, optional, tag = "2")]
     request: Option<OrderRequest>,
 }
 
-/// A `NodeTransactionOrderRequest` whose envelope is kept as it was received: blocks have its unknown fields too.
+/// A `NodeTransactionOrderRequest` whose envelope is kept as raw bytes, so that its unknown fields are preserved in
+/// blocks.
 #[derive(Clone, PartialEq, prost::Message)]
 struct OrderRequest {
     #[prost(uint64, tag = "1")]
@@ -48,22 +50,27 @@ struct OrderRequest {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum MessageError {
-    #[error("message does not decode: {0}")]
+    #[error("cannot decode the message: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("message is neither a Submit nor a Consensus request")]
     NeitherKind,
 }
 
+/// The metadata of a Raft message lists consenter IDs, each of which can take eight times its size when it is decoded.
+const METADATA_BYTES_MAX: usize = 1 << 20;
+
+fn consensus_message(payload: Bytes, metadata: Bytes) -> Result<ClusterMessage, prost::DecodeError> {
+    LimitError::check(metadata.len(), METADATA_BYTES_MAX, "bytes of metadata")?;
+    Ok(ClusterMessage::Consensus { payload, metadata })
+}
+
 /// Decodes one `StepRequest`: its channel and message. The message shares the memory of `bytes`.
 pub(super) fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
     match StepRequest::decode(bytes)?.payload {
-        Some(Payload::ConsensusRequest(request)) => {
-            let message = ClusterMessage::Consensus {
-                payload: request.payload,
-                metadata: request.metadata,
-            };
-            Ok((request.channel, message))
-        }
+        Some(Payload::ConsensusRequest(request)) => Ok((
+            request.channel,
+            consensus_message(request.payload, request.metadata)?,
+        )),
         Some(Payload::SubmitRequest(request)) => {
             let message = ClusterMessage::Submit {
                 envelope: Envelope::from_received(request.payload)?,
@@ -76,16 +83,16 @@ pub(super) fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageEr
     }
 }
 
-/// Decodes one `ClusterNodeServiceStepRequest` behind the first.
+/// Decodes a `ClusterNodeServiceStepRequest` that follows the authentication message.
 pub(super) fn decode_node(bytes: Bytes) -> Result<ClusterMessage, MessageError> {
     match ClusterNodeServiceStepRequest::decode(bytes.clone())?.payload {
-        Some(NodePayload::NodeConrequest(request)) => Ok(ClusterMessage::Consensus {
-            payload: request.payload,
-            metadata: request.metadata,
-        }),
+        Some(NodePayload::NodeConrequest(request)) => {
+            Ok(consensus_message(request.payload, request.metadata)?)
+        }
         Some(NodePayload::NodeTranrequest(_)) => {
             let request = OrderStep::decode(bytes)?.request.unwrap_or_default();
-            // It may wait for long, and must not keep in memory what a liar has put around it.
+            // Copy the envelope: it may be queued for a long time and must not retain padding added by a Byzantine
+            // sender.
             let envelope = Bytes::copy_from_slice(&request.payload);
             Ok(ClusterMessage::Submit {
                 envelope: Envelope::from_received(envelope)?,
@@ -148,7 +155,7 @@ impl Outgoing {
                 };
                 self.push_request(CONSENSUS_REQUEST, &rest, NODE_CONSENSUS_PAYLOAD, payload);
             }
-            // Others send no config sequence either, and their receivers verify each envelope.
+            // Other implementations send no config sequence either, and their receivers verify every envelope.
             ClusterMessage::Submit { envelope, .. } => {
                 let rest = NodeTransactionOrderRequest::default();
                 self.push_request(SUBMIT_REQUEST, &rest, NODE_SUBMIT_PAYLOAD, envelope.into_entry());
@@ -170,7 +177,7 @@ impl Outgoing {
         std::mem::take(&mut self.pieces)
     }
 
-    /// `rest` is the request without its payload, which is written behind it: fields may have any order.
+    /// `rest` is the request without its payload. The payload is encoded last, since protobuf allows any field order.
     fn push_request(&mut self, request: u32, rest: &impl prost::Message, field: u32, payload: Bytes) {
         let payload_len = match payload.len() {
             0 => 0,
@@ -254,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_any_length_come_back_as_they_were() {
+    fn messages_of_any_length_round_trip() {
         let mark = ForwardMark {
             term: 4,
             incarnation: u64::MAX,
@@ -317,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn an_envelope_that_is_passed_on_keeps_its_unknown_fields() {
+    fn forwarded_envelope_keeps_unknown_fields() {
         let received = Bytes::from_static(&[0x0a, 1, b'p', 0x12, 1, b's', 0x1a, 1, b'u']);
         let message = ClusterMessage::Submit {
             envelope: Envelope::from_received(received).unwrap(),
@@ -331,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_payload_is_sent_from_where_it_is() {
+    fn large_payload_is_not_copied() {
         let payload = Bytes::from(vec![7; COPIED_BYTES_MAX]);
         let mut outgoing = Outgoing::default();
         let message = ClusterMessage::Consensus {
@@ -343,12 +350,27 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_told() {
+    fn invalid_message_returns_an_error() {
         assert_eq!(decode(Bytes::new()), Err(MessageError::NeitherKind));
         assert_eq!(decode_node(Bytes::new()), Err(MessageError::NeitherKind));
         assert!(matches!(
             decode(Bytes::from_static(&[0xff])),
             Err(MessageError::Decode(_))
         ));
+    }
+
+    #[test]
+    fn metadata_is_refused_only_above_its_limit() {
+        for more in [0, 1] {
+            let request = protos::wire::orderer::ConsensusRequest {
+                metadata: vec![8; METADATA_BYTES_MAX + more].into(),
+                ..Default::default()
+            };
+            let payload = Some(Payload::ConsensusRequest(request));
+            assert_eq!(
+                decode(StepRequest { payload }.encode_to_vec().into()).is_err(),
+                more == 1
+            );
+        }
     }
 }

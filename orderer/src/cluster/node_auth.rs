@@ -1,6 +1,6 @@
-//! The message that opens each stream of `ClusterNodeService/Step` and proves who calls (`docs/spec/wire.md` §9).
+//! The authentication message that opens each `ClusterNodeService/Step` stream (`docs/spec/wire.md` §9).
 //!
-//! The caller signs keying material of the TLS session too, so the message is worth nothing on another connection.
+//! The caller also signs keying material of the TLS session, so the message cannot be replayed on another connection.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -15,13 +15,13 @@ use protos::wire::orderer::{ClusterNodeServiceStepRequest, NodeAuthRequest};
 use protos::{ChannelId, ConsenterId};
 use sdk::tls::TlsSession;
 
-use super::directory::{CallerKey, Directory};
+use super::directory::{AuthError, CallerKey, Directory};
 use crate::codec;
 
 /// Label of the keying material.
 const LABEL: &[u8] = b"orderer v3 authentication label";
 
-/// As whom this node speaks on a BFT channel.
+/// This node's identity on a BFT channel.
 #[derive(Clone, Debug)]
 pub(super) struct NodeIdentity {
     pub(super) id: ConsenterId,
@@ -29,7 +29,8 @@ pub(super) struct NodeIdentity {
 }
 
 impl NodeIdentity {
-    /// The framed message that opens a stream to consenter `to`; none if the connection is closed, or the HSM fails.
+    /// Returns the framed message that opens a stream to consenter `to`, or `None` if the connection is closed or the
+    /// HSM fails.
     pub(super) fn opening(
         &self,
         to: ConsenterId,
@@ -53,34 +54,29 @@ impl NodeIdentity {
     }
 }
 
-/// The channel that `first`, the first message of a stream, is for, and who has sent it. The error says why it proves
-/// nothing.
+/// Verifies `first`, the first message of a stream, and returns its channel and sender.
 pub(super) fn authenticate(
     first: Bytes,
     session: Option<&TlsSession>,
     directory: &Directory,
-) -> Result<(String, CallerKey), String> {
-    let message = ClusterNodeServiceStepRequest::decode(first).map_err(|error| error.to_string())?;
+) -> Result<(String, CallerKey), AuthError> {
+    let message = ClusterNodeServiceStepRequest::decode(first)?;
     let Some(Payload::NodeAuthrequest(request)) = message.payload else {
-        return Err("the first message is no NodeAuthRequest".to_owned());
+        return Err(AuthError::NoRequest);
     };
     let (from, to) = (ConsenterId(request.from_id), ConsenterId(request.to_id));
     let key = directory.enrolment_key(&request.channel, from, to)?;
     let binding = session.and_then(|session| session.keying_material(LABEL, &exporter_context(&request)));
     if binding.is_none_or(|binding| request.session_binding != binding[..]) {
-        return Err(format!(
-            "the request of consenter {from} was made for another TLS session"
-        ));
+        return Err(AuthError::OtherSession(from));
     }
     if !key.verify(HashFamily::Sha2, &signed_bytes(&request), &request.signature) {
-        return Err(format!(
-            "consenter {from} has another enrolment key in the channel config"
-        ));
+        return Err(AuthError::OtherKey(from));
     }
     Ok((request.channel, CallerKey::Enrolment(from, key)))
 }
 
-/// What the keying material is made for, beside the session.
+/// Returns the context for exporting TLS keying material.
 fn exporter_context(request: &NodeAuthRequest) -> [u8; 32] {
     let mut hash = Sha256::default();
     hash.update(request.version.to_string());
@@ -103,7 +99,7 @@ fn signed_bytes(request: &NodeAuthRequest) -> Vec<u8> {
     encode(SEQUENCE, &[&fields.concat()])
 }
 
-/// The nanoseconds are not covered.
+/// Returns the seconds of the request's timestamp. The signature does not cover the nanoseconds.
 fn seconds(request: &NodeAuthRequest) -> [u8; 8] {
     let timestamp = request.timestamp.as_ref();
     timestamp.map_or(0, |timestamp| timestamp.seconds).to_le_bytes()
@@ -123,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_bound_and_signed_as_by_the_reference() {
+    fn binding_and_signature_match_fabric_vectors() {
         let cases = include_str!("../../../tests/vectors/bft/auth.json");
         let cases: Vec<Case> = serde_json::from_str(cases).unwrap();
         assert!(!cases.is_empty());

@@ -8,19 +8,19 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::{self, PemObject as _};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-/// The public key of a TLS certificate, with its algorithm. A renewed certificate with the same key is the same orderer
-/// (`docs/spec/behaviour.md` §6.1).
+/// The public key of a TLS certificate, with its algorithm. A renewed certificate with the same key identifies the same
+/// orderer (`docs/spec/behaviour.md` §6.1).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TlsKey(Arc<[u8]>);
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum TlsKeyError {
     /// The text has no PEM certificate.
     #[error("not a PEM certificate: {0}")]
-    Pem(String),
-    /// The bytes are no certificate.
+    Pem(#[from] pem::Error),
+    /// The bytes are not a certificate.
     #[error("not an X.509 certificate: {0}")]
-    Certificate(String),
+    Certificate(#[from] x509_parser::nom::Err<x509_parser::error::X509Error>),
 }
 
 impl TlsKey {
@@ -60,29 +60,27 @@ pub(super) fn describe(certificate: &[u8]) -> String {
             parsed.validity().not_after,
             TlsKey(Arc::from(parsed.public_key().raw))
         ),
-        Err(error) => format!("a certificate that cannot be read ({error})"),
+        Err(error) => format!("an unparsable certificate ({error})"),
     }
 }
 
-/// The same for a PEM text.
+/// Like [`describe`], for a PEM certificate.
 pub(super) fn describe_pem(text: &[u8]) -> String {
     match der_of_pem(text) {
         Ok(certificate) => describe(&certificate),
-        Err(error) => format!("a certificate that cannot be read ({error})"),
+        Err(error) => format!("an unparsable certificate ({error})"),
     }
 }
 
-/// Expiry of a certificate, in seconds since 1970; none if it cannot be read.
+/// Returns the expiry time of a certificate in Unix seconds, or `None` if the certificate cannot be parsed.
 pub(super) fn valid_until(certificate: &[u8]) -> Option<i64> {
     Some(parse(certificate).ok()?.validity().not_after.timestamp())
 }
 
 fn der_of_pem(text: &[u8]) -> Result<CertificateDer<'static>, TlsKeyError> {
-    CertificateDer::from_pem_slice(text).map_err(|error: pem::Error| TlsKeyError::Pem(error.to_string()))
+    Ok(CertificateDer::from_pem_slice(text)?)
 }
 
 fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, TlsKeyError> {
-    X509Certificate::from_der(certificate)
-        .map(|(_, parsed)| parsed)
-        .map_err(|error| TlsKeyError::Certificate(error.to_string()))
+    Ok(X509Certificate::from_der(certificate)?.1)
 }

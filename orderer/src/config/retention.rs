@@ -1,4 +1,4 @@
-//! How many blocks stay on the disk, and where the others go: `FileLedger.{Retain,Archive}`.
+//! Block retention and archive settings: `FileLedger.{Retain,Archive}`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::go_duration;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 
-/// The newest blocks of a channel, which stay on the disk at least.
+/// The minimum range of a channel's newest blocks to keep on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Window {
     Time(Duration),
@@ -30,17 +30,19 @@ impl Window {
     }
 }
 
-/// Every number needs a unit that can mean one thing only: `m` could be minutes or megabytes.
+/// Every number needs an unambiguous unit: `m` could be minutes or megabytes.
 impl FromStr for Window {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let expected = "a time (30d, 12h, 90s), a size (500 GB, 800 MB) or a number of blocks (100000 blocks) is expected";
+        let expected = "the value must be a duration (30d, 12h, 90s), a size (500 GB, 800 MB) or a number of blocks (100000 blocks)";
         let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).ok_or(expected)?);
         let number: u64 = digits.parse().map_err(|_| expected)?;
         let times = |factor: u64| number.checked_mul(factor).ok_or(expected);
         match unit.trim().to_ascii_lowercase().as_str() {
-            _ if number == 0 => Err("0 would keep nothing; leave it empty to keep everything"),
+            _ if number == 0 => {
+                Err("a value of 0 would retain no blocks; leave the setting empty to retain all blocks")
+            }
             "kb" => times(1 << 10).map(Self::Bytes),
             "mb" => times(1 << 20).map(Self::Bytes),
             "gb" => times(1 << 30).map(Self::Bytes),
@@ -64,14 +66,14 @@ impl fmt::Display for Window {
     }
 }
 
-/// Where closed segments are copied to.
+/// The destination of closed segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveLocation {
     Folder(PathBuf),
     Bucket {
         cloud: Cloud,
         name: String,
-        /// Without slashes at its ends; may be empty.
+        /// The object name prefix, without leading or trailing slashes. May be empty.
         prefix: String,
     },
 }
@@ -101,9 +103,9 @@ impl fmt::Display for ArchiveLocation {
 }
 
 impl ArchiveLocation {
-    /// A relative path starts from `base`.
+    /// Resolves a relative path against `base`.
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, &'static str> {
-        let expected = "a folder, or s3://, gs:// or az:// with BUCKET/PREFIX is expected";
+        let expected = "the value must be a folder path, or an s3://, gs:// or az:// URL with BUCKET/PREFIX";
         let Some((scheme, rest)) = text.split_once("://") else {
             return Ok(Self::Folder(base.join(text)));
         };
@@ -116,12 +118,13 @@ impl ArchiveLocation {
         let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if rest.contains(['?', '#']) {
             return Err(
-                "the URL takes no options; set variables such as AWS_REGION and AWS_ENDPOINT instead",
+                "the URL must not contain options; set variables such as AWS_REGION and AWS_ENDPOINT instead",
             );
         }
         if name.contains(['@', ':']) {
             return Err(
-                "the URL takes neither a host nor credentials; set variables such as AWS_ENDPOINT and AWS_ACCESS_KEY_ID instead",
+                "the URL must not contain a host or credentials; set variables such as AWS_ENDPOINT and \
+                 AWS_ACCESS_KEY_ID instead",
             );
         }
         if name.is_empty()
@@ -129,7 +132,7 @@ impl ArchiveLocation {
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || "-._$".contains(c))
         {
-            return Err("a bucket's name has only letters, digits, dots, hyphens and underscores");
+            return Err("a bucket name may contain only letters, digits, dots, hyphens and underscores");
         }
         Ok(Self::Bucket {
             cloud,
@@ -144,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_needs_a_unit_that_means_one_thing() {
+    fn window_requires_an_unambiguous_unit() {
         for text in ["30d", "500 GB", "100000 blocks", "45s"] {
             assert_eq!(text.parse::<Window>().unwrap().to_string(), text);
         }

@@ -1,4 +1,4 @@
-//! Creates the consenters of this node from its settings. Nothing else in this crate decides by a consensus type.
+//! Creates this node's consenters from its settings. No other code in this crate branches on the consensus type.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,19 +32,19 @@ pub struct NodeConsenters {
 }
 
 impl NodeConsenters {
-    /// Opens their logs. If one cannot be opened, only the channels that need it do not run. Chains rest until `serving` is
-    /// true.
+    /// Opens the consenters' logs. If a log cannot be opened, only the channels that need it are affected. Chains stay
+    /// idle until `serving` is true.
     pub fn open(config: &Config, metrics: &Metrics, serving: watch::Receiver<bool>) -> Self {
         let consensus = &config.consensus;
         let open = || EngineLog::open(&consensus.wal_dir, &consensus.snap_dir);
         let mut log_needs_restart = Arc::default();
-        let log: Arc<dyn Wal> = match retry_while_locked(open, |error: &LogError| error.is_in_use) {
+        let log: Arc<dyn Wal> = match retry_while_locked(open, LogError::is_in_use) {
             Ok(log) => {
                 log_needs_restart = log.needs_restart();
                 Arc::new(TimedLog::new(Arc::new(log), metrics))
             }
             Err(error) => {
-                tracing::error!(target: LOGGER, "the raft log is not usable, and no raft channel will run: {error}");
+                tracing::error!(target: LOGGER, "the raft log is unusable, so no raft channel will start: {error}");
                 Arc::new(BrokenLog(error))
             }
         };
@@ -61,19 +61,22 @@ impl NodeConsenters {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("cannot open the raft log: {0}")]
+pub struct OpenLogError(#[from] LogError);
+
 /// Logs of the consenters of a stopped node, by consensus type.
 #[derive(Default)]
 pub struct StoppedLogs(BTreeMap<&'static str, Box<dyn StoppedLog>>);
 
 impl StoppedLogs {
     /// Opens the logs, or creates them.
-    pub fn open(config: &Config) -> Result<Self, String> {
-        let log = EngineLog::open(&config.consensus.wal_dir, &config.consensus.snap_dir);
-        let log = log.map_err(|error| format!("the raft log cannot be opened: {error}"))?;
+    pub fn open(config: &Config) -> Result<Self, OpenLogError> {
+        let log = EngineLog::open(&config.consensus.wal_dir, &config.consensus.snap_dir)?;
         Ok(Self::new(Some(Ok(log))))
     }
 
-    /// Opens copies in the folder `copies`, which `copy` makes: opening a log also writes to it.
+    /// Opens copies that `copy` creates in the folder `copies`, because opening a log also writes to it.
     pub fn open_copies<E>(
         config: &Config,
         copies: &Path,
@@ -96,18 +99,19 @@ impl StoppedLogs {
         Self(BTreeMap::from([(BFT, bft), (ETCDRAFT, raft as _)]))
     }
 
-    /// Takes a copied folder for the original; answers the channels that had been found to be copied.
+    /// Accepts a copied folder as the original. Returns the channels that had been detected as copied.
     ///
     /// # Errors
-    /// In words.
+    /// Returns the error message if a log cannot be updated.
     pub fn accept_copy(&self) -> Result<Vec<ChannelId>, String> {
         let accepted = self.0.values().map(|log| log.accept_copy());
         accepted
             .collect::<Result<Vec<_>, _>>()
             .map(|channels| channels.concat())
+            .map_err(|error| error.to_string())
     }
 
-    /// The log of a consensus type; none if it has none.
+    /// Returns the log of a consensus type, or `None` if that type has no log.
     pub fn of(&self, kind: &str) -> Option<&dyn StoppedLog> {
         self.0.get(kind).map(|log| &**log)
     }

@@ -1,4 +1,4 @@
-//! The blocks of one channel that cannot be read, for whoever waits for them or asks about them.
+//! Tracks the unreadable blocks of one channel, for waiting readers and status reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,9 @@ use parking_lot::{Condvar, Mutex};
 use protos::BlockNumber;
 use tokio::sync::watch;
 
-/// Most blocks that are remembered. A repair finds the others of their files by itself.
+use super::error::RepairError;
+
+/// Maximum number of blocks tracked. A repair finds the other corrupt blocks in the same file automatically.
 const BLOCKS_MAX: usize = 64;
 /// How long a reader waits for a block.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -24,7 +26,7 @@ impl RepairSignal {
         self.0.1.notify_one();
     }
 
-    /// Waits until `end` at most. True if it was woken.
+    /// Waits for the signal or until `end`. Returns true if the signal was received.
     pub(super) fn wait_until(&self, end: Instant) -> bool {
         let mut is_woken = self.0.0.lock();
         if !*is_woken {
@@ -43,13 +45,13 @@ pub struct DamagedBlocks {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Each with what is wrong.
+    /// The unreadable blocks, each with its error.
     blocks: BTreeMap<BlockNumber, String>,
-    /// How often a repair has failed.
+    /// Number of failed repairs.
     failures: u64,
-    /// Why the last one did.
-    trouble: Option<String>,
-    /// Which block that was.
+    /// The error of the last failed repair.
+    last_error: Option<Arc<RepairError>>,
+    /// The block of the last failed repair.
     failed: Option<BlockNumber>,
 }
 
@@ -74,70 +76,68 @@ impl DamagedBlocks {
         }
     }
 
-    /// The next one to repair that is not in `tried`, with what is wrong: the lowest, since others may need the config in it, or
-    /// the one behind the last failure.
+    /// Returns the next block to repair that is not in `tried`, with its error: the first block after the last failure,
+    /// or else the lowest, since later blocks may need its config.
     pub(super) fn next_except(&self, tried: &BTreeSet<BlockNumber>) -> Option<(BlockNumber, String)> {
         let state = self.state.borrow();
         let untried = || state.blocks.iter().filter(|(number, _)| !tried.contains(number));
-        let behind = untried().find(|(number, _)| Some(**number) > state.failed);
-        let (number, reason) = behind.or_else(|| untried().next())?;
+        let following = untried().find(|(number, _)| Some(**number) > state.failed);
+        let (number, reason) = following.or_else(|| untried().next())?;
         Some((*number, reason.clone()))
     }
 
-    /// Why the last repair has failed.
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.state.borrow().trouble.clone()
+    /// Returns the error of the last failed repair.
+    pub(super) fn last_error(&self) -> Option<String> {
+        self.state.borrow().last_error.as_ref().map(ToString::to_string)
     }
 
-    /// The blocks from `first` on and before `end` can be read again.
+    /// Marks the blocks in `first..end` as readable again.
     pub(super) fn repaired(&self, first: BlockNumber, end: BlockNumber) {
         self.state.send_modify(|state| {
             state.blocks.retain(|number, _| !(first..end).contains(number));
             state.failed = None;
             if state.blocks.is_empty() {
-                state.trouble = None;
+                state.last_error = None;
             }
         });
     }
 
-    pub(super) fn failed(&self, number: BlockNumber, reason: String) {
+    pub(super) fn failed(&self, number: BlockNumber, error: RepairError) {
         self.state.send_modify(|state| {
             state.failures += 1;
-            state.trouble = Some(reason);
+            state.last_error = Some(Arc::new(error));
             state.failed = Some(number);
         });
     }
 
     /// Waits until block `number` can be read again.
-    ///
-    /// # Errors
-    /// Nobody has sent it; why.
-    pub async fn until_repaired(&self, number: BlockNumber) -> Result<(), String> {
+    pub async fn until_repaired(&self, number: BlockNumber) -> Result<(), Arc<RepairError>> {
         let mut changes = self.state.subscribe();
         let failures = changes.borrow().failures;
         self.signal.wake();
         let decided = |state: &State| !state.blocks.contains_key(&number) || state.failures > failures;
         let waited = tokio::time::timeout(WAIT_MAX, changes.wait_for(decided)).await;
         match waited {
-            Ok(Ok(state)) if state.blocks.contains_key(&number) => {
-                Err(state.trouble.clone().unwrap_or_default())
-            }
+            Ok(Ok(state)) if state.blocks.contains_key(&number) => Err(state
+                .last_error
+                .clone()
+                .unwrap_or_else(|| RepairError::Ended.into())),
             Ok(_) => Ok(()),
-            Err(_) => Err(format!("it was not replaced within {} s", WAIT_MAX.as_secs())),
+            Err(_) => Err(RepairError::Timeout(WAIT_MAX).into()),
         }
     }
 
-    /// What operators can do; none while the blocks are on their way.
+    /// Returns advice for operators; `None` while the blocks are being fetched.
     pub fn advice(&self) -> Option<&'static str> {
         let state = self.state.borrow();
-        let is_stuck = state.trouble.is_some() && !state.blocks.is_empty();
+        let is_stuck = state.last_error.is_some() && !state.blocks.is_empty();
         is_stuck.then_some(
             "start the other nodes of the channel; if none of them has the block, restore it from a backup: \
              docs/operating/recover.md#damaged-blocks",
         )
     }
 
-    /// What operators are told; none if every block that was read is in order.
+    /// Returns the status text for operators; `None` if no unreadable block is known.
     pub fn report(&self) -> Option<String> {
         let state = self.state.borrow();
         let (number, reason) = state.blocks.first_key_value()?;
@@ -145,12 +145,12 @@ impl DamagedBlocks {
             1 => String::new(),
             count => format!(" (and {} more)", count - 1),
         };
-        let progress = state.trouble.as_ref().map_or_else(
-            || "it is being fetched from other orderers".to_owned(),
-            |trouble| format!("no other node has sent it: {trouble}"),
+        let progress = state.last_error.as_ref().map_or_else(
+            || "fetching the block from other orderers".to_owned(),
+            |trouble| format!("cannot fetch the block from other nodes: {trouble}"),
         );
         Some(format!(
-            "block {number} cannot be read here{more}: {reason}; {progress}"
+            "block {number} cannot be read on this node{more}: {reason}; {progress}"
         ))
     }
 }
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_for_a_block_goes_on_when_it_is_repaired_and_learns_why_when_it_is_not() {
+    async fn waiting_reader_resumes_on_repair_or_gets_error() {
         let damage = damaged(&[3, 9]);
         let (waiting, other) = (
             damage.until_repaired(BlockNumber(3)),
@@ -180,31 +180,32 @@ mod tests {
         let repair = async {
             tokio::task::yield_now().await;
             damage.repaired(BlockNumber(0), BlockNumber(5));
-            damage.failed(BlockNumber(9), "nobody has it".to_owned());
+            damage.failed(BlockNumber(9), RepairError::NoOthers);
         };
         let (waited, other, ()) = tokio::join!(waiting, other, repair);
-        assert_eq!((waited, other), (Ok(()), Err("nobody has it".to_owned())));
-        assert_eq!(damage.until_repaired(BlockNumber(4)).await, Ok(()));
+        waited.unwrap();
+        assert!(matches!(*other.unwrap_err(), RepairError::NoOthers));
+        damage.until_repaired(BlockNumber(4)).await.unwrap();
     }
 
     #[test]
-    fn operators_are_told_block_place_and_progress_until_all_is_repaired() {
+    fn report_shows_block_and_progress_until_repaired() {
         let damage = damaged(&[9, 3]);
-        let text = "block 3 cannot be read here (and 1 more): checksum of 3; it is being fetched from other orderers";
+        let text = "block 3 cannot be read on this node (and 1 more): checksum of 3; fetching the block from other orderers";
         assert_eq!(damage.report().unwrap(), text);
-        damage.failed(BlockNumber(9), "nobody has it".to_owned());
+        damage.failed(BlockNumber(9), RepairError::NoOthers);
         assert!(
             damage
                 .report()
                 .unwrap()
-                .ends_with("; no other node has sent it: nobody has it")
+                .ends_with("; cannot fetch the block from other nodes: no other node serves this channel")
         );
         damage.repaired(BlockNumber(3), BlockNumber(10));
         assert_eq!(damage.report(), None);
     }
 
     #[test]
-    fn the_thread_that_repairs_is_woken_by_new_damage_alone() {
+    fn only_new_corruption_wakes_the_repair_thread() {
         let damage = damaged(&[3]);
         assert!(damage.signal.wait_until(Instant::now()));
         damage.add(UnreadableBlock {

@@ -1,21 +1,22 @@
-//! Join files, which carry a join across a crash.
+//! Join files, which let a join survive a crash.
 //!
-//! `pendingops/join/<channel>.join` is durable before anything else is done; what a crash leaves unfinished is finished at
-//! the next start. Operators may put such files there themselves (`docs/spec/dropin.md` §6).
+//! `pendingops/join/<channel>.join` is made durable first; a join interrupted by a crash is completed at the next
+//! start. Operators may also create these files themselves (`docs/spec/dropin.md` §6).
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use bytes::Bytes;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::Block;
+use sdk::atomic_file::{AtomicFile, sync_parent};
 
-/// End of a join file's name.
+use super::error::JoinError;
+
+/// File name suffix of a join file.
 const SUFFIX: &str = ".join";
-/// End of the name while it is being written.
+/// File name suffix while the file is being written.
 const SUFFIX_TEMPORARY: &str = ".join~";
 
 /// The folder of the join files.
@@ -27,10 +28,10 @@ pub(super) struct JoinFiles {
 /// The content of a join file.
 #[derive(Debug)]
 pub(super) struct JoinFile {
-    /// By the file's name.
+    /// Taken from the file name.
     pub(super) channel: ChannelId,
     /// The join block, or why it cannot be read.
-    pub(super) block: Result<Block, String>,
+    pub(super) block: Result<Block, JoinError>,
 }
 
 impl JoinFiles {
@@ -43,28 +44,18 @@ impl JoinFiles {
 
     /// Writes the file of `channel`, durably.
     pub(super) fn save(&self, channel: &ChannelId, join: &Bytes) -> io::Result<()> {
-        let temporary = self.folder.join(format!("{channel}{SUFFIX_TEMPORARY}"));
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        file.write_all(join)?;
-        file.sync_all()?;
-        fs::rename(&temporary, self.path(channel))?;
-        self.sync()
+        AtomicFile::create(&self.path(channel), "~", 0o600)?.write(join)
     }
 
     /// Deletes the file of `channel`, if there is one.
     pub(super) fn remove(&self, channel: &ChannelId) -> io::Result<()> {
         match fs::remove_file(self.path(channel)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => self.sync(),
+            _ => sync_parent(&self.path(channel)),
         }
     }
 
-    /// Reads all files, and deletes those that were not written to their end.
+    /// Reads all join files and deletes partially written ones.
     pub(super) fn load(&self) -> io::Result<Vec<JoinFile>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
@@ -87,15 +78,12 @@ impl JoinFiles {
     fn path(&self, channel: &ChannelId) -> PathBuf {
         self.folder.join(format!("{channel}{SUFFIX}"))
     }
-
-    fn sync(&self) -> io::Result<()> {
-        File::open(&self.folder)?.sync_all()
-    }
 }
 
-fn read_file(path: &Path) -> Result<Block, String> {
-    let bytes = fs::read(path).map_err(|error| error.to_string())?;
-    Block::decode(Bytes::from(bytes)).map_err(|error| format!("not a block: {error}"))
+fn read_file(path: &Path) -> Result<Block, JoinError> {
+    let bytes = fs::read(path).map_err(JoinError::invalid)?;
+    Block::decode(Bytes::from(bytes))
+        .map_err(|error| JoinError::invalid(format!("cannot decode the block: {error}")))
 }
 
 #[cfg(test)]
@@ -116,7 +104,7 @@ mod tests {
         let names: Vec<_> = found.iter().map(|found| found.channel.as_str()).collect();
         assert_eq!(names, ["bad", "ch.1"]);
         assert!(found[0].block.is_err());
-        assert_eq!(found[1].block, Ok(join));
+        assert_eq!(found[1].block.as_ref().unwrap(), &join);
         assert!(!joins.join("late.join~").exists());
         files.remove(&channel).unwrap();
         files.remove(&channel).unwrap();

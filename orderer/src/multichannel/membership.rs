@@ -14,15 +14,16 @@ use sdk::participation::IDENTITY_REFUSED;
 
 use super::LOGGER;
 use super::cluster_services::NoClusterIdentity;
+use super::error::RoleError;
 use super::node_context::NodeContext;
 use crate::cluster::NEXT;
 use crate::cluster::onboarding::{FollowDecision, Host};
 use crate::processor::{ProcessError, ValidEnvelope};
 
-/// This node's place in a channel, by one of its configs.
+/// This node's role in a channel under a given config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfiguredRole {
-    /// The consensus type has no members: every node that joined orders by itself.
+    /// The consensus type has no members: every joined node orders independently.
     Alone,
     /// The member at this index.
     Consenter(usize),
@@ -30,7 +31,7 @@ pub enum ConfiguredRole {
 }
 
 impl ConfiguredRole {
-    /// True for a node that is to order.
+    /// Returns true if the node orders the channel.
     pub fn orders(self) -> bool {
         self != Self::Follower
     }
@@ -41,16 +42,16 @@ impl NodeContext {
     ///
     /// # Errors
     /// The consenters in the config cannot be read, or other orderers could not recognise this node.
-    pub fn role(&self, config: &Bundle) -> Result<ConfiguredRole, String> {
+    pub fn role(&self, config: &Bundle) -> Result<ConfiguredRole, RoleError> {
         let Some(members) = self.members(config)? else {
             return Ok(ConfiguredRole::Alone);
         };
-        let place = self.own_place(&members).map_err(|error| error.to_string())?;
-        Ok(place.map_or(ConfiguredRole::Follower, ConfiguredRole::Consenter))
+        let index = self.own_place(&members)?;
+        Ok(index.map_or(ConfiguredRole::Follower, ConfiguredRole::Consenter))
     }
 
-    /// The index of this node in `members`: by its enrolment key, or by that of its cluster listener where they have no
-    /// [identities](Member::identity).
+    /// Returns this node's index in `members`, matched by enrolment key, or by the cluster listener's key if the
+    /// members have no [identities](Member::identity).
     pub(super) fn own_place(&self, members: &[Member]) -> Result<Option<usize>, NoClusterIdentity> {
         if members.iter().all(|member| member.identity.is_none()) {
             return self.cluster.own_place(members);
@@ -58,28 +59,28 @@ impl NodeContext {
         if let Some(lack) = self.cluster.lack() {
             return Err(lack);
         }
-        Ok(self.place_by_enrolment(members))
+        Ok(self.index_by_enrolment(members))
     }
 
-    fn place_by_enrolment(&self, members: &[Member]) -> Option<usize> {
+    fn index_by_enrolment(&self, members: &[Member]) -> Option<usize> {
         let key = self.identity.certificate().public_key();
         let is_self = |member: &Member| member.identity.as_ref().is_some_and(|one| one.has_key(key));
         members.iter().position(is_self)
     }
 
-    /// What to do where none of `members` is this node, but one has its address and another TLS key.
+    /// Returns advice for the case where no member matches this node, but one has its address with a different TLS key.
     pub(super) fn key_mismatch_hint(&self, members: &[Member]) -> Option<String> {
         let by_tls = members.iter().all(|member| member.identity.is_none());
         by_tls.then(|| self.cluster.key_mismatch_hint(members)).flatten()
     }
 
-    /// What follows if `config` does not accept the identity of this consenter, and the next step.
+    /// Returns the consequence and the next step if `config` does not accept this consenter's identity.
     pub(super) fn identity_refusal(&self, config: &Bundle) -> Option<String> {
         let own = self.identity.msp_id();
         if Requirements::for_config(config).listed_identities {
-            // It was recognised by its key, and signs by its number.
+            // The node was recognised by its key, and signs with its consenter id.
             let members = Member::listed(config);
-            let entry = members[self.place_by_enrolment(&members)?].identity.as_ref()?;
+            let entry = members[self.index_by_enrolment(&members)?].identity.as_ref()?;
             let listed = &entry.msp_id;
             if let Err(problem) = check_identity(config, listed, &entry.certificate) {
                 return Some(format!(
@@ -89,72 +90,77 @@ impl NodeContext {
             }
             return (listed != own).then(|| {
                 format!(
-                    "{IDENTITY_REFUSED}: it knows its key as one of {listed}, not of {own}. Once this node lags, the others refuse it \
-                     the blocks{NEXT}set General.LocalMSPID to {listed}, and restart the node"
+                    "{IDENTITY_REFUSED}: the config lists its key under {listed}, not {own}. If this node \
+                     falls behind, the other nodes will refuse to send it blocks{NEXT}set General.LocalMSPID \
+                     to {listed}, and restart the node"
                 )
             });
         }
         let error = accepts_signer(config, &self.identity).err()?;
         let subject = self.identity.certificate().subject();
         Some(format!(
-            "{IDENTITY_REFUSED}: peers and clients reject the blocks that it signs as {subject} of {own}: {error}{NEXT}if other \
-             nodes have the channel, first remove it here (ordain channel remove, with -c and --admin of this node) and from this node's \
-             archive: those blocks stay invalid. Set General.LocalMSPID and LocalMSPDir to those of an orderer organisation of the \
-             channel, restart the node, and join it again"
+            "{IDENTITY_REFUSED}: peers and clients reject the blocks that this node signs as {subject} of \
+             {own}: {error}{NEXT}if other nodes serve the channel, first remove it from this node (ordain \
+             channel remove, with -c and this node's --admin address) and from this node's archive, because \
+             the signed blocks remain invalid. Point General.LocalMSPID and LocalMSPDir to an orderer \
+             organisation of the channel, restart the node, and rejoin the channel"
         ))
     }
 
-    /// Sends messages to the other consenters of the channel that `config` is of.
+    /// Returns the transport to the other consenters of the channel that `config` describes.
     pub(super) fn transport(&self, config: &Bundle) -> Arc<dyn Transport> {
         let channel = config.channel_id();
         let members = self.members(config).ok().flatten().unwrap_or_default();
-        match self.place_by_enrolment(&members) {
-            Some(place) => {
-                let (own, identity) = (members[place].id, Arc::clone(&self.identity));
+        match self.index_by_enrolment(&members) {
+            Some(index) => {
+                let (own, identity) = (members[index].id, Arc::clone(&self.identity));
                 self.cluster.node_transport(channel, own, identity)
             }
             None => self.cluster.transport(channel),
         }
     }
 
-    /// True if others order the channel of `config`, too.
+    /// Returns true if other nodes also order the channel of `config`.
     pub(super) fn has_others(&self, config: &Bundle) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
-        members.len() > 1 || self.role(config) == Ok(ConfiguredRole::Follower)
+        members.len() > 1 || matches!(self.role(config), Ok(ConfiguredRole::Follower))
     }
 
-    /// The consenters in `config`, in its order; none for a consensus type without members.
-    pub fn members(&self, config: &Bundle) -> Result<Option<Vec<Member>>, String> {
-        self.consenters.members(config, &ConsenterMetadata::default())
+    /// Returns the consenters in the order listed in `config`, or `None` if the consensus type has no members.
+    pub fn members(&self, config: &Bundle) -> Result<Option<Vec<Member>>, RoleError> {
+        self.consenters
+            .members(config, &ConsenterMetadata::default())
+            .map_err(RoleError::Consenter)
     }
 
-    /// The id of the member at `place`, by `config` and the blocks up to `number`.
+    /// Returns the id of the member at index `index`, according to `config` and the blocks up to `number`.
     pub(super) fn consenter_id(
         &self,
         config: &Bundle,
-        place: usize,
+        index: usize,
         reader: &BlockReader,
         number: BlockNumber,
     ) -> Option<ConsenterId> {
         let members = self.consenters.members(config, &newest_metadata(reader, number)?);
-        members.ok()??.get(place).map(|member| member.id)
+        members.ok()??.get(index).map(|member| member.id)
     }
 
-    /// Refuses a change to a consensus type under which this node would not order: it runs the chain that must go on.
+    /// Rejects a change to a consensus type under which this node would not order, because this node runs the chain
+    /// that must continue.
     pub(super) fn check_type_change(&self, checked: ValidEnvelope) -> Result<ValidEnvelope, ProcessError> {
         let Some(config) = &checked.of_other_type else {
             return Ok(checked);
         };
         let reason = match self.role(config) {
-            Ok(ConfiguredRole::Consenter(place)) if self.has_other_tls_place(config, place) => {
-                "the enrolment certificate of this node is in the entry of another consenter".to_owned()
+            Ok(ConfiguredRole::Consenter(index)) if self.has_other_tls_index(config, index) => {
+                "this node's enrolment certificate is listed in another consenter's entry".to_owned()
             }
             Ok(role) if role.orders() => {
                 warn_of_missing_capability(config);
                 return Ok(checked);
             }
-            Ok(_) => "none of the consenters has the certificate of this node".to_owned(),
-            Err(reason) => reason,
+            Ok(_) => "this node's certificate does not match any consenter".to_owned(),
+            Err(error) => error.to_string(),
         };
         Err(ProcessError::MaintenanceStep(MaintenanceError::NotOrdered {
             new: config.orderer().consensus_type.kind.clone(),
@@ -162,31 +168,33 @@ impl NodeContext {
         }))
     }
 
-    /// Whether the entry with this node's TLS key is not the one at `place`.
-    fn has_other_tls_place(&self, config: &Bundle, place: usize) -> bool {
+    /// Returns true if this node's TLS key is in a consenter entry other than the one at `index`.
+    fn has_other_tls_index(&self, config: &Bundle, index: usize) -> bool {
         let members = self.members(config).ok().flatten().unwrap_or_default();
-        matches!(self.cluster.own_place(&members), Ok(Some(by_tls)) if by_tls != place)
+        matches!(self.cluster.own_place(&members), Ok(Some(by_tls)) if by_tls != index)
     }
 }
 
-/// Fabric takes such a change, too. Its programs verify each block under the config before it.
+/// Warns when a change to BFT lacks the `V3_0` capability. Fabric also accepts this change, but its binaries verify
+/// each block under the preceding config.
 fn warn_of_missing_capability(next: &Bundle) {
     if Requirements::for_config(next).signature_quorum && !next.capabilities().v3() {
         tracing::warn!(
             target: LOGGER,
-            "channel {}: the change to {} is taken without channel capability V3_0, so Fabric's peers and orderers will refuse \
-             all blocks behind it for good{NEXT}set it before such a change (ordain config set-capability channel V3_0)",
+            "channel {}: the change to {} was accepted without channel capability V3_0, so Fabric's peers \
+             and orderers will permanently reject all later blocks{NEXT}enable the capability before \
+             changing the consensus type (ordain config set-capability channel V3_0)",
             next.channel_id(),
             next.orderer().consensus_type.kind
         );
     }
 }
 
-/// Blocks searched for consenter metadata. The reference may write one without it where a node caught up from a snapshot
-/// (`docs/spec/wire.md` §12).
+/// Number of blocks searched for consenter metadata. Fabric may write a block without it when a node has caught up from
+/// a snapshot (`docs/spec/wire.md` §12).
 const LOOK_BACK_MAX: usize = 16;
 
-/// The newest consenter metadata up to block `number`; none if a block cannot be read.
+/// Returns the latest consenter metadata up to block `number`, or `None` if a block cannot be read.
 fn newest_metadata(reader: &BlockReader, number: BlockNumber) -> Option<ConsenterMetadata> {
     let numbers = (1..=number.0).rev().map(BlockNumber).take(LOOK_BACK_MAX);
     for number in numbers {
@@ -203,8 +211,8 @@ fn newest_metadata(reader: &BlockReader, number: BlockNumber) -> Option<Consente
 pub(super) struct StopWhenConsenter {
     pub(super) node: Arc<NodeContext>,
     pub(super) reader: BlockReader,
-    /// The id under which this node cannot take part: it waits for a config that gives it another one, or none. Members with
-    /// listed identities keep theirs after losing a log.
+    /// The id under which this node cannot participate. The node waits for a config that assigns a different id or
+    /// removes it. Members with listed identities keep their id after losing a log.
     pub(super) unusable_id: Mutex<Option<ConsenterId>>,
 }
 
@@ -212,17 +220,17 @@ impl Host for StopWhenConsenter {
     fn config_in_force(&self, number: BlockNumber, config: &Arc<Bundle>) -> FollowDecision {
         let mut unusable_id = self.unusable_id.lock();
         match self.node.role(config) {
-            Ok(ConfiguredRole::Consenter(place))
+            Ok(ConfiguredRole::Consenter(index))
                 if unusable_id.is_none()
                     || Requirements::for_config(config).listed_identities
-                    || self.node.consenter_id(config, place, &self.reader, number) != *unusable_id =>
+                    || self.node.consenter_id(config, index, &self.reader, number) != *unusable_id =>
             {
-                tracing::debug!(target: LOGGER, "block {number} has this node as consenter {place}");
+                tracing::debug!(target: LOGGER, "block {number} lists this node as consenter {index}");
                 FollowDecision::Stop
             }
             Ok(ConfiguredRole::Alone) => FollowDecision::Stop,
             Ok(ConfiguredRole::Follower) => {
-                // A later config that lists this node again means it.
+                // If a later config lists this node again, that entry is usable.
                 *unusable_id = None;
                 FollowDecision::Follow
             }

@@ -36,12 +36,12 @@ pub(super) struct RunningListener {
     pub(super) name: &'static str,
     pub(super) acceptor: Acceptor,
     pub(super) address: std::net::SocketAddr,
-    /// A task for each connection; none if they are not counted.
+    /// Tracks one task per connection, or `None` if connections are not counted.
     pub(super) connections: Option<TaskTracker>,
     pub(super) serving: JoinHandle<()>,
 }
 
-/// What the gRPC listeners share.
+/// State shared by the gRPC listeners.
 pub(super) struct ListenerContext {
     pub(super) health: HealthReporter,
     pub(super) tasks: Tasks,
@@ -96,7 +96,7 @@ pub(super) fn trace(
     started.transpose().map_err(RunError::Runtime)
 }
 
-/// The Deliver service of a listener with this TLS.
+/// Creates the Deliver service for a listener with the given TLS settings.
 fn deliver(
     config: &Config,
     manager: &Arc<Manager>,
@@ -147,8 +147,8 @@ pub(super) async fn start_cluster(
         .map(Some)
 }
 
-/// Reads the certificates of the gRPC listeners and of outgoing calls. A fault in a pair that both use is reported as
-/// that of its listener.
+/// Reads the certificates of the gRPC listeners and of outgoing calls. An error in a shared key pair is attributed to
+/// the listener.
 pub(super) fn own_pairs(general: &General) -> Result<OwnPairs, RunError> {
     let cluster = general.cluster.listener.as_ref();
     let listeners = [

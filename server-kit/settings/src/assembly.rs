@@ -23,7 +23,7 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    /// Reports a problem with the key at `path`; `what` names the key.
+    /// Reports a problem with the key at `path`. The message `what` must include the key's name.
     pub fn problem(&mut self, path: &str, what: impl Into<String>) {
         self.problems.push(Problem {
             origin: self.values.origin(path),
@@ -31,12 +31,12 @@ impl<'a> Assembly<'a> {
         });
     }
 
-    /// Reports something that the operator should know.
+    /// Adds a warning for the operator.
     pub fn warn(&mut self, text: impl Into<String>) {
         self.warnings.push(text.into());
     }
 
-    /// The warnings; last those about keys and variables without effect.
+    /// Returns the warnings, ending with those about ineffective keys and variables.
     ///
     /// # Errors
     /// The problems, if there are any.
@@ -54,7 +54,10 @@ impl<'a> Assembly<'a> {
     pub fn listen(&mut self, path: &str) -> Listen {
         let text = self.values.text(path);
         Listen::parse(text).unwrap_or_else(|| {
-            self.problem(path, format!("{path} is '{text}', but HOST:PORT is expected"));
+            self.problem(
+                path,
+                format!("invalid value '{text}' for {path}: expected HOST:PORT"),
+            );
             Listen {
                 host: String::new(),
                 port: 0,
@@ -62,7 +65,7 @@ impl<'a> Assembly<'a> {
         })
     }
 
-    /// Reads host and port from a key each.
+    /// Reads the host and port from separate keys.
     pub fn host_and_port(&mut self, address: &str, port: &str) -> Listen {
         let host = self.values.text(address);
         let bare = host
@@ -72,7 +75,7 @@ impl<'a> Assembly<'a> {
         if Listen::parse(host).is_some() {
             self.problem(
                 address,
-                format!("{address} is '{host}', but the port belongs into {port}"),
+                format!("{address} is '{host}', but the port must be set in {port}"),
             );
         }
         Listen {
@@ -123,7 +126,7 @@ impl<'a> Assembly<'a> {
         let name = |key: &str| format!("{section}.{key}");
         let streams = name("StreamsPerConnection");
         let streams_per_connection = u32::try_from(self.values.number(&streams)).unwrap_or_else(|_| {
-            self.problem(&streams, format!("{streams} is above {}", u32::MAX));
+            self.problem(&streams, format!("{streams} must not exceed {}", u32::MAX));
             0
         });
         Limits {
@@ -149,7 +152,7 @@ impl<'a> Assembly<'a> {
         }
         if !self.values.unknown_accepted.is_empty() {
             let keys = self.values.unknown_accepted.join(", ");
-            self.warn(format!("these keys are set but unknown: {keys}"));
+            self.warn(format!("ignoring unknown keys: {keys}"));
         }
     }
 
@@ -157,13 +160,16 @@ impl<'a> Assembly<'a> {
         if !self.values.quoted_variables.is_empty() {
             let names = self.values.quoted_variables.join(", ");
             self.warn(format!(
-                "these environment variables have quotes around their value, which are taken as part of it: {names}; Docker \
-                 hands them on as they stand in an env file or a list of a compose file, so write NAME=VALUE there"
+                "these environment variables have quotes around their value, which are treated as part of \
+                 it: {names}; Docker does not strip quotes in env files or compose file lists, so use \
+                 NAME=VALUE without quotes"
             ));
         }
         if !self.values.idle_variables.is_empty() {
             let names = self.values.idle_variables.join(", ");
-            self.warn(format!("these environment variables set no key: {names}"));
+            self.warn(format!(
+                "these environment variables do not match any key: {names}"
+            ));
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::SettingsError;
 /// Deepest nesting; real files need about five.
 const DEPTH_MAX: usize = 16;
 
-pub(crate) const NO_TEXTS: &str = "a list of something else than texts";
+pub(crate) const NO_TEXTS: &str = "expected all list elements to be strings";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
@@ -26,13 +26,13 @@ pub(crate) enum Raw {
     Empty,
     Text(String),
     List(Vec<String>),
-    /// A list of maps of texts, by names in lower case.
+    /// A list of string maps, with lower-case keys.
     Records(Vec<BTreeMap<String, String>>),
-    /// A map; its entries follow as settings of their own.
+    /// A map; its entries follow as separate settings.
     Section,
     /// The settings below a key of the kind `Map`, which the file has as a section.
     Parts(Vec<Setting>),
-    /// A value that no key takes, such as a list of lists.
+    /// A value that no key accepts, such as a list of lists.
     Odd(&'static str),
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn settings(file: &Path, text: &str) -> Result<Vec<Setting>, Settings
     let document = yaml::parse_untrimmed(file, text)
         .map_err(|error| broken(error.line.unwrap_or(1), what_is_broken(&error)))?;
     if let Some(line) = document.second_document() {
-        return Err(broken(line, "a second document begins here".to_owned()));
+        return Err(broken(line, "unexpected second YAML document".to_owned()));
     }
     let mut found = Vec::new();
     if let Some(root) = document.root() {
@@ -54,7 +54,7 @@ pub(crate) fn settings(file: &Path, text: &str) -> Result<Vec<Setting>, Settings
             value if is_empty(value) => {}
             Value::Map(map) => walk("", map, 0, &mut found),
             _ => {
-                let what = "the file should consist of sections with keys";
+                let what = "expected a mapping of sections at the top level of the file";
                 return Err(broken(root.line(), what.to_owned()));
             }
         }
@@ -139,7 +139,7 @@ fn text(node: &Node) -> Option<String> {
     }
 }
 
-/// Whether it is missing, null or empty.
+/// Whether the value is missing, null or empty.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Scalar(scalar) => scalar.text.trim().is_empty() || scalar.is_null(),

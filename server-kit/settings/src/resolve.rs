@@ -61,7 +61,7 @@ pub(crate) fn resolve(
 struct Resolver<'a> {
     table: &'static Table,
     folder: &'a Path,
-    /// By path in lower case.
+    /// The values set in the file, keyed by lower-case path.
     written: BTreeMap<String, RawValue>,
     /// The path and line of each unknown key, by the path in lower case.
     unknown: BTreeMap<String, (String, usize)>,
@@ -113,7 +113,7 @@ impl Resolver<'_> {
 
     fn write(&mut self, path: &str, lower: String, raw: Raw, origin: Origin) {
         if let Some(Origin::Line(first)) = self.written.get(&lower).map(|before| &before.origin) {
-            let what = format!("{path} is set a second time (first in line {first})");
+            let what = format!("duplicate key {path} (first set on line {first})");
             self.problem(origin, what);
             return;
         }
@@ -210,7 +210,7 @@ impl Resolver<'_> {
         })
     }
 
-    /// The value of the environment, which takes precedence over the file.
+    /// Returns the value from the environment, which takes precedence over the file.
     fn overriding(&self, key: &Key, environment: &Environment) -> Option<RawValue> {
         let variable = self.table.variable(key);
         let text = environment
@@ -249,7 +249,8 @@ impl Resolver<'_> {
     }
 }
 
-/// Variables with quotes around their value. A shell removes them, Docker's env files do not.
+/// Returns the variables whose values are quoted. A shell removes such quotes, but Docker keeps them when it reads an
+/// env file.
 fn quoted_variables(table: &Table, environment: &Environment) -> Vec<String> {
     let is_text = |key: &&Key| matches!(key.kind, Kind::Text | Kind::Secret | Kind::Path(_));
     let variables = table.keys.iter().filter(is_text).map(|key| table.variable(key));
@@ -284,9 +285,9 @@ fn typed(key: &Key, raw: Raw, folder: &Path) -> Result<Value, String> {
         (Kind::Records, Raw::Records(records)) => Value::Records(records),
         (Kind::Records, _) => return Err(kind::NO_RECORDS.to_owned()),
         (_, Raw::Records(_)) => return Err(NO_TEXTS.to_owned()),
-        (_, Raw::List(_)) => return Err("one value is expected, not a list".to_owned()),
+        (_, Raw::List(_)) => return Err("expected a single value, found a list".to_owned()),
         (_, Raw::Odd(what)) => return Err(what.to_owned()),
-        (_, Raw::Empty | Raw::Section | Raw::Parts(_)) => return Err("a value is expected".to_owned()),
+        (_, Raw::Empty | Raw::Section | Raw::Parts(_)) => return Err("expected a value".to_owned()),
     };
     Ok(match (key.kind, value) {
         (Kind::Path(Base::ConfigFile), Value::Text(path)) => Value::Text(beside(folder, &path)),

@@ -18,7 +18,7 @@ pub struct Values {
     pub(crate) by_path: BTreeMap<&'static str, ResolvedSetting>,
     /// Unknown keys of open sections, as written.
     pub(crate) unknown_accepted: Vec<String>,
-    /// Variables that set no key, with the one that was probably meant.
+    /// Variables that match no key, each with a suggested name.
     pub(crate) idle_variables: Vec<String>,
     /// Variables whose value is in quotes.
     pub(crate) quoted_variables: Vec<String>,
@@ -27,7 +27,7 @@ pub struct Values {
 #[derive(Debug)]
 pub(crate) struct ResolvedSetting {
     pub(crate) key: &'static Key,
-    /// None: absent, without a default.
+    /// `None` if the key is absent and has no default.
     pub(crate) value: Option<Value>,
     pub(crate) origin: Origin,
 }
@@ -54,7 +54,7 @@ impl Values {
         }
     }
 
-    /// The maps of a key of the kind records, by names in lower case; none if absent.
+    /// Returns the maps of a records key, with lower-case names. The slice is empty if the key is absent.
     pub fn records(&self, path: &str) -> &[BTreeMap<String, String>] {
         match self.value(path) {
             Some(Value::Records(records)) => records,
@@ -62,7 +62,7 @@ impl Values {
         }
     }
 
-    /// The texts of a key of the kind map, by names in lower case; none if absent.
+    /// Returns the entries of a map key, with lower-case names. Empty if the key is absent.
     pub fn map(&self, path: &str) -> impl Iterator<Item = (&str, &str)> {
         let texts = match self.value(path) {
             Some(Value::Map(texts)) => Some(texts),
@@ -72,12 +72,12 @@ impl Values {
         texts.map(|(name, text)| (name.as_str(), text.as_str()))
     }
 
-    /// False if absent.
+    /// Returns the value of a flag, or false if the key is absent.
     pub fn flag(&self, path: &str) -> bool {
         matches!(self.value(path), Some(Value::Flag(true)))
     }
 
-    /// 0 if absent.
+    /// Returns the value of a numeric key, or 0 if the key is absent.
     pub fn number(&self, path: &str) -> u64 {
         match self.value(path) {
             Some(Value::Number(number)) => *number,
@@ -85,15 +85,7 @@ impl Values {
         }
     }
 
-    /// None if absent.
-    pub fn number_if_set(&self, path: &str) -> Option<u64> {
-        match self.value(path) {
-            Some(Value::Number(number)) => Some(*number),
-            _ => None,
-        }
-    }
-
-    /// 0 if absent.
+    /// Returns the value of a duration key, or zero if the key is absent.
     pub fn duration(&self, path: &str) -> Duration {
         match self.value(path) {
             Some(Value::Duration(duration)) => *duration,
@@ -101,7 +93,7 @@ impl Values {
         }
     }
 
-    /// None if absent.
+    /// Returns the value of a duration key, or `None` if the key is absent.
     pub fn duration_if_set(&self, path: &str) -> Option<Duration> {
         match self.value(path) {
             Some(Value::Duration(duration)) => Some(*duration),
@@ -109,12 +101,12 @@ impl Values {
         }
     }
 
-    /// Whether the key has a text that is not empty, or a number other than 0.
+    /// Whether the key has a non-empty string or a non-zero number.
     pub fn is_set(&self, path: &str) -> bool {
         !self.text(path).is_empty() || self.number(path) != 0
     }
 
-    /// 0 if absent.
+    /// Returns the value of a decimal key, or 0 if the key is absent.
     pub fn decimal(&self, path: &str) -> f64 {
         match self.value(path) {
             Some(Value::Decimal(number)) => *number,
@@ -146,7 +138,7 @@ impl Values {
         self.in_table_order().filter_map(set).collect()
     }
 
-    /// All keys with an effect, and the others if they are set.
+    /// Returns all keys that have an effect, plus any other keys that are set.
     pub fn effective(&self) -> Vec<Effective> {
         self.in_table_order()
             .filter(|resolved| resolved.key.effect == Effect::Full || resolved.differs())
@@ -204,7 +196,7 @@ fn shown(value: &Value) -> String {
             let records: Vec<_> = records.iter().map(|record| format!("{record:?}")).collect();
             format!("[{}]", records.join(", "))
         }
-        // They may contain secrets.
+        // The values may contain secrets.
         Value::Map(texts) => {
             let names: Vec<_> = texts.keys().map(String::as_str).collect();
             format!("{{{}}}", names.join(", "))

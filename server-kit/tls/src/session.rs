@@ -1,4 +1,4 @@
-//! A TLS connection that HTTP/2 reads and writes while others derive keys from its session (RFC 5705).
+//! A TLS connection that HTTP/2 reads and writes while other code derives keys from its session (RFC 5705).
 
 use std::io;
 use std::pin::Pin;
@@ -18,19 +18,20 @@ pub struct SharedStream(Arc<Mutex<TlsStream<TcpStream>>>);
 pub struct TlsSession(Weak<Mutex<TlsStream<TcpStream>>>);
 
 impl SharedStream {
-    /// Takes a connection after its handshake.
+    /// Wraps a connection after its handshake.
     pub fn new(stream: impl Into<TlsStream<TcpStream>>) -> Self {
         Self(Arc::new(Mutex::new(stream.into())))
     }
 
-    /// The session, for others.
+    /// Returns a handle to the session.
     pub fn session(&self) -> TlsSession {
         TlsSession(Arc::downgrade(&self.0))
     }
 }
 
 impl TlsSession {
-    /// 32 bytes that only the two ends of this connection can derive from `label` and `context`. None once it is closed.
+    /// Derives 32 bytes from `label` and `context` that only the two ends of this connection know. Returns `None` after
+    /// the connection is closed.
     pub fn keying_material(&self, label: &[u8], context: &[u8]) -> Option<[u8; 32]> {
         let shared = self.0.upgrade()?;
         let exported = match &*lock(&shared) {

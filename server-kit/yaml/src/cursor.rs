@@ -62,11 +62,11 @@ impl<'a> Cursor<'a> {
         match &self.node.value {
             Value::Map(map) => Ok(map),
             _ if self.is_null() => Ok(&NO_ENTRIES),
-            other => Err(self.wrong(format!("should be a map of keys, not {}", form(other)))),
+            other => Err(self.wrong(format!("should be a map, not {}", form(other)))),
         }
     }
 
-    /// The value of exactly this key; none if it is missing or null.
+    /// Returns the value of this key, matched case-sensitively, or `None` if the value is missing or null.
     pub fn get(&self, key: &str) -> Result<Option<Self>, YamlError> {
         let entry = self.map()?.get(key);
         Ok(entry
@@ -74,10 +74,10 @@ impl<'a> Cursor<'a> {
             .filter(|cursor| !cursor.is_null()))
     }
 
-    /// The value of this key in any letter case; none if it is missing or null.
+    /// Returns the value of this key, matched case-insensitively, or `None` if the value is missing or null.
     ///
     /// # Errors
-    /// Also if the map has the key in two spellings.
+    /// Also fails if the map contains the key twice with different capitalization.
     pub fn get_any_case(&self, key: &str) -> Result<Option<Self>, YamlError> {
         let is_it = |entry: &&Entry| entry.key.eq_ignore_ascii_case(key);
         let mut found = self.map()?.entries.iter().filter(is_it);
@@ -113,9 +113,7 @@ impl<'a> Cursor<'a> {
                 .map(|(index, node)| self.step(format!("{}[{index}]", self.path), node))
                 .collect()),
             _ if self.is_null() => Ok(Vec::new()),
-            Value::Map(_) => {
-                Err(self.wrong("should be a list, not a map of keys: put a dash before its first key"))
-            }
+            Value::Map(_) => Err(self.wrong("should be a list, not a map: add a dash before the first key")),
             other @ Value::Scalar(_) => Err(self.wrong(format!("should be a list, not {}", form(other)))),
         }
     }
@@ -145,6 +143,6 @@ fn form(value: &Value) -> String {
     match value {
         Value::Scalar(scalar) => format!("{:?}", scalar.text),
         Value::List(_) => "a list".to_owned(),
-        Value::Map(_) => "a map of keys".to_owned(),
+        Value::Map(_) => "a map".to_owned(),
     }
 }

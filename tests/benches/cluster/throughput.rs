@@ -1,4 +1,4 @@
-//! Envelopes a second of three nodes, through the leader and through a follower.
+//! Measures the throughput of three nodes, through the leader and through a follower.
 
 use client::broadcast::Acknowledge;
 use client::crypto::KeyType;
@@ -48,7 +48,7 @@ async fn measure(cluster: &Cluster, node: usize) -> f64 {
     };
     let report = load::run(&spec, &Progress::default().into())
         .await
-        .expect("a load that runs");
+        .expect("the load should run");
     assert!(report.ok, "{report}");
     report.throughput
 }

@@ -1,4 +1,4 @@
-//! How soon a guard has a state on its disk that a client publishes.
+//! Measures how soon a guard persists a state that a client publishes.
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ use super::pair::Pair;
 use super::{channel, per_second, row};
 
 const CHANNELS: u32 = 1000;
-/// Between two states of a payment channel.
+/// Interval between two states of a payment channel.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// In each payment channel.
+/// Number of states per payment channel.
 const STATES: u64 = 50;
-/// For the tasks to be there before the first state is due.
+/// Time for the tasks to start before the first state is due.
 const HEAD_START: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run() {
     let (_members, bank) = channel().await;
-    let folder = TempDir::with_prefix("ordain-guard-").expect("a temporary folder");
+    let folder = TempDir::with_prefix("ordain-guard-").expect("a temporary folder should be created");
     let store = Store::open(&folder.path().join("guard.redb")).expect("a store");
     let (replica, submitter) = (bank.replica().clone(), bank.submitter().clone());
     let tag = *replica.channel();
@@ -33,14 +33,14 @@ pub(crate) async fn run() {
     let clients = join_all((0..CHANNELS).map(|number| client(&guard, &tag, number.into()))).await;
     let first = Instant::now() + HEAD_START;
     let publishing = (0u32..).zip(clients).map(|(place, (states, signed))| {
-        // One after the other, as independent members would.
+        // Stagger the clients, like independent members.
         tokio::spawn(publish(states, signed, first + INTERVAL * place / CHANNELS))
     });
     let done = join_all(publishing).await;
     let took = first.elapsed();
     let mut times: Vec<Duration> = done
         .into_iter()
-        .flat_map(|times| times.expect("all are taken"))
+        .flat_map(|times| times.expect("all submissions should be accepted"))
         .collect();
     times.sort();
     let [median, late, last] = [50, 99, 100].map(|share| times[(times.len() * share / 100).max(1) - 1]);
@@ -54,7 +54,7 @@ pub(crate) async fn run() {
     );
 }
 
-/// Has a payment channel guarded. Its states are signed before anything is measured.
+/// Registers a payment channel with the guard, and signs its states before the measurement.
 async fn client(guard: &Watcher, tag: &ChannelTag, number: u64) -> (StatesPub, Vec<Signed>) {
     let keys = [1, 2].map(|seed| AccountKey::from_seed([seed; 32]));
     let pair = Pair::new(tag, keys, number);
@@ -64,7 +64,7 @@ async fn client(guard: &Watcher, tag: &ChannelTag, number: u64) -> (StatesPub, V
         state: None,
     };
     let watched = guard.start_watching_ledger_channel(Ct::new(), first).await;
-    let (states, _events) = watched.expect("it is watched");
+    let (states, _events) = watched.expect("the payment channel should be watched");
     (
         states,
         (1..=STATES).map(|version| pair.state(version, 1)).collect(),
@@ -78,7 +78,10 @@ async fn publish(guard: StatesPub, states: Vec<Signed>, first: Instant) -> Vec<D
     for state in states {
         due.tick().await;
         let called = Instant::now();
-        guard.publish(Ct::new(), state).await.expect("it is newer");
+        guard
+            .publish(Ct::new(), state)
+            .await
+            .expect("the state should be newer");
         times.push(called.elapsed());
     }
     times

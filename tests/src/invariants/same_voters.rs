@@ -1,4 +1,4 @@
-//! All members have the same voters after the same entry. Source: membership changes of raft are entries of its log.
+//! All members have the same voters after the same entry. Source: Raft's membership changes are log entries.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use protos::ConsenterId;
 
 use super::Violation;
 
-/// Who votes after an entry, as somebody had it first.
+/// The voters after each entry, and the first node that reported them.
 #[derive(Debug, Default)]
 pub struct SameVoters(BTreeMap<u64, (Vec<ConsenterId>, usize)>);
 
 impl SameVoters {
-    /// `node` has these voters after the entry at `index`.
+    /// Records that `node` has these voters after the entry at `index`.
     pub fn has(&mut self, node: usize, index: u64, voters: &[ConsenterId]) -> Result<(), Violation> {
         let (known, first) = self.0.entry(index).or_insert_with(|| (voters.to_vec(), node));
         if known == voters {
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_voters_after_an_entry_are_told() {
+    fn different_voters_after_an_entry_are_reported() {
         let (one, two) = (ConsenterId(1), ConsenterId(2));
         let mut voters = SameVoters::default();
         voters.has(0, 5, &[one, two]).unwrap();

@@ -37,14 +37,14 @@ pub(crate) async fn unmounted_archive_stops_pruning_until_it_returns() {
     fs::create_dir(&mount_point).expect("a folder");
     assert_has(
         &ended_with(0, &cluster.orderer_tool(0, &["config", "check"])),
-        "is empty or another one",
+        "is empty or is a different archive",
     );
     cluster.launch(&[0]);
     cluster.grow(0, 4, &oracle).await;
     let refused = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
     assert_has(&ended_with(1, &refused), "accept-archive");
     assert_eq!(
-        until_stalled(&cluster, "is empty or another one")
+        until_stalled(&cluster, "is empty or is a different archive")
             .await
             .first_block,
         9
@@ -72,7 +72,7 @@ pub(crate) async fn gap_stops_only_pruning_until_it_is_accepted() {
     cluster.until_pruned(0, 9).await;
     fs::remove_file(&objects(&cluster, 0, "00000000000000000005-00000000000000000005")[0]).expect("lost");
     cluster.grow(0, 4, &oracle).await;
-    let stalled = until_stalled(&cluster, "lacks the pruned blocks 5 to 5").await;
+    let stalled = until_stalled(&cluster, "is missing the pruned blocks 5 to 5").await;
     assert_eq!((stalled.first_block, stalled.missing.len()), (9, 1));
     cluster
         .until_retention(0, "new segments", |retention| {
@@ -94,7 +94,7 @@ pub(crate) async fn gap_stops_only_pruning_until_it_is_accepted() {
     let accept = ["channel", "accept-archive", "fixture", "--dry-run"];
     assert_has(
         &ended_with(0, &cluster.ordain_at(0, &accept)),
-        "lacks blocks 5 to 5",
+        "is missing blocks 5 to 5",
     );
     ended_with(1, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
     ended_with(0, &cluster.ordain_at(0, &accept[..3]));
@@ -115,7 +115,7 @@ pub(crate) async fn lost_and_corrupt_objects_are_restored_from_another_node() {
     let blocks = objects(&cluster, 0, ".blocks");
     fs::remove_file(&blocks[0]).expect("lost");
     fs::remove_file(&objects(&cluster, 0, ".json")[2]).expect("lost");
-    // Only the scan finds this one.
+    // Only the background scan detects this corruption.
     fs::write(&blocks[7], "corrupt").expect("written");
     cluster.launch(&[0]);
     let restored = async || {

@@ -1,4 +1,4 @@
-//! `ordain` with a connection file of three nodes, of which the first is down, or the one in use dies.
+//! `ordain` with a connection file of three nodes, when the first node is down or the node in use crashes.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -23,11 +23,11 @@ fn command(connection: &Path, arguments: &str) -> Command {
     command
 }
 
-/// Runs `ordain` to its end with one line on standard input.
+/// Runs `ordain` to completion with one line on standard input.
 fn ordain(connection: &Path, arguments: &str) -> Output {
-    let mut child = command(connection, arguments).spawn().expect("ordain runs");
+    let mut child = command(connection, arguments).spawn().expect("ordain should run");
     let mut stdin = child.stdin.take().expect("stdin is piped");
-    // Who reads no input may have ended already.
+    // A command that reads no input may have exited already.
     let _ = stdin.write_all(b"a line\n");
     drop(stdin);
     child.wait_with_output().expect("ordain ends")
@@ -37,7 +37,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Runs `ordain` to a good end; what it said on standard error.
+/// Runs `ordain`, asserts success and returns its standard error.
 fn succeed(connection: &Path, arguments: &str) -> String {
     let output = ordain(connection, arguments);
     let errors = text(&output.stderr);
@@ -46,7 +46,7 @@ fn succeed(connection: &Path, arguments: &str) -> String {
     errors
 }
 
-/// Runs `ordain` to a bad end; what it said on standard error.
+/// Runs `ordain`, asserts failure and returns its standard error.
 fn fail(connection: &Path, arguments: &str) -> String {
     let output = ordain(connection, arguments);
     let errors = text(&output.stderr);
@@ -54,7 +54,7 @@ fn fail(connection: &Path, arguments: &str) -> String {
     errors
 }
 
-/// `ordain deliver --follow`, until it is dropped.
+/// A running `ordain deliver --follow`, stopped on drop.
 struct Follower {
     child: Child,
     lines: std::io::Lines<BufReader<ChildStdout>>,
@@ -64,7 +64,7 @@ impl Follower {
     fn start(connection: &Path) -> Self {
         let mut child = command(connection, "deliver --json --follow")
             .spawn()
-            .expect("ordain runs");
+            .expect("ordain should run");
         let stdout = child.stdout.take().expect("stdout is piped");
         Self {
             child,
@@ -72,7 +72,7 @@ impl Follower {
         }
     }
 
-    /// Reads on to the block that has one more transaction; the blocks must come in their order.
+    /// Reads up to the block that contains `tx_id`, asserting that blocks arrive in order.
     fn expect(&mut self, tx_id: &str, next: &mut u64) {
         loop {
             let line = self.lines.next().expect("a block").expect("a line");
@@ -86,16 +86,22 @@ impl Follower {
     }
 
     fn end(mut self) -> String {
-        self.child.kill().expect("a process of ours can be killed");
-        text(&self.child.wait_with_output().expect("it ends").stderr)
+        self.child.kill().expect("the child process should be killable");
+        text(
+            &self
+                .child
+                .wait_with_output()
+                .expect("the operation should finish")
+                .stderr,
+        )
     }
 }
 
-pub(crate) async fn every_command_goes_on_at_the_next_node_and_says_so() {
+pub(crate) async fn every_command_fails_over_and_reports_it() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let connection = cluster.connection_file_of("all", &[0, 1, 2]);
     let quiet = succeed(&connection, COMMITTED);
-    assert_eq!(quiet, "", "the first node is used without a word");
+    assert_eq!(quiet, "", "the first node should be used silently");
 
     cluster.members[0].node.kill();
     cluster.leader_other_than(0).await;
@@ -144,7 +150,7 @@ pub(crate) async fn every_command_goes_on_at_the_next_node_and_says_so() {
     cluster.leader_other_than(1).await;
     follower.expect(&submit(), &mut next);
     let errors = follower.end();
-    let told = format!("{second} delivers no more blocks; continuing with ");
+    let told = format!("{second} stopped delivering blocks; continuing with ");
     assert!(errors.contains(&told), "{errors}");
 
     let errors = fail(&connection, "deliver --from next --timeout 4s");
@@ -153,7 +159,7 @@ pub(crate) async fn every_command_goes_on_at_the_next_node_and_says_so() {
         "{errors}"
     );
     assert!(
-        errors.contains(&format!("block {next} did not come within 4s")),
+        errors.contains(&format!("timed out after 4s waiting for block {next}")),
         "{errors}"
     );
 
@@ -169,17 +175,20 @@ pub(crate) async fn every_command_goes_on_at_the_next_node_and_says_so() {
     }
 }
 
-pub(crate) async fn a_submission_to_a_node_that_does_not_answer_ends_when_it_should() {
+pub(crate) async fn submission_to_unresponsive_node_times_out() {
     let cluster = Cluster::new(&ClusterSpec::of(1));
     let connection = cluster.connection_file(0);
     let mute = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = mute.local_addr().expect("an address").to_string();
+    let address = mute
+        .local_addr()
+        .expect("the address should be valid")
+        .to_string();
     let mut file = ConnectionFile::read(&connection).expect("a connection file");
     file.tls = None;
     file.orderers[0].address.clone_from(&address);
     file.write(&connection).expect("a connection file");
     let errors = fail(&connection, "broadcast --timeout 4s");
-    let waiting = format!("waiting for an answer from {address}; unanswered envelopes: 1");
-    let ended = format!("error: no answer from {address} within 4s; unanswered envelopes: 1");
+    let waiting = format!("waiting for a response from {address}; envelopes in flight: 1");
+    let ended = format!("error: no response from {address} within 4s; envelopes in flight: 1");
     assert!(errors.contains(&waiting) && errors.contains(&ended), "{errors}");
 }

@@ -1,4 +1,4 @@
-//! Nodes that prune their channel, with a folder as archive or with none.
+//! Nodes that prune their channel, with or without an archive folder.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -28,7 +28,7 @@ fn chain_folder(cluster: &Cluster, node: usize) -> PathBuf {
     cluster.members[node].data_folder().join("chains/fixture")
 }
 
-/// Nodes that all prune, each with its own archive. Not started.
+/// Creates nodes that all prune, each with its own archive. Does not start them.
 pub(crate) fn archiving(spec: ClusterSpec) -> Cluster {
     let spec = spec.with_small_segments().with_ledger("Retain", RETAIN);
     let cluster = Cluster::new(&spec.with_ledger("Archive", "archive"));
@@ -69,7 +69,7 @@ fn read(cluster: &Cluster, file: &str) -> Vec<u8> {
 pub(crate) fn files(folder: &Path, part: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder)
         .expect("a folder")
-        .map(|entry| entry.expect("an entry"));
+        .map(|entry| entry.expect("the folder entry should be readable"));
     let entries = entries.filter(|entry| entry.file_name().to_string_lossy().contains(part));
     let paths: BTreeSet<_> = entries.map(|entry| entry.path()).collect();
     paths.into_iter().collect()
@@ -84,7 +84,7 @@ async fn goes_on_with_archives(spec: ClusterSpec) {
     if is_bft {
         cluster.grow(0, 8, &oracle).await;
         let pruned = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
-        assert_has(&ended_with(0, &pruned), "keeps its newest 16 MB");
+        assert_has(&ended_with(0, &pruned), "retains the latest 16 MB");
         assert_eq!(cluster.until_pruned(0, 0).await.first_block, 0);
         cluster.outgrow_bft_history(0, &oracle).await;
     }
@@ -111,19 +111,19 @@ async fn goes_on_with_archives(spec: ClusterSpec) {
     assert!(read(&cluster, "backup") == read(&cluster, "export"));
     assert_has(
         &ended_with(0, &cluster.ledger_tool(0, &["verify"])),
-        "it is pruned",
+        "the channel is pruned",
     );
 }
 
-pub(crate) async fn raft_members_with_archives_serve_the_whole_chain_after_they_were_killed() {
+pub(crate) async fn killed_raft_members_serve_whole_chain_from_archives() {
     goes_on_with_archives(ClusterSpec::of(3)).await;
 }
 
-pub(crate) async fn bft_members_with_archives_serve_the_whole_chain_after_they_were_killed() {
+pub(crate) async fn killed_bft_members_serve_whole_chain_from_archives() {
     goes_on_with_archives(ClusterSpec::bft(4)).await;
 }
 
-pub(crate) async fn while_the_archive_is_away_nothing_is_pruned_and_the_node_says_so() {
+pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
     let oracle = oracle();
     let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
@@ -144,7 +144,7 @@ pub(crate) async fn while_the_archive_is_away_nothing_is_pruned_and_the_node_say
         "cannot list fixture/ in the archive",
     );
     let refused = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
-    assert_has(&ended_with(1, &refused), "blocks stay on the disk");
+    assert_has(&ended_with(1, &refused), "blocks remain on disk");
 
     fs::rename(&away, archive(&cluster, 0)).expect("moved");
     ended_with(0, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
@@ -164,7 +164,7 @@ pub(crate) async fn while_the_archive_is_away_nothing_is_pruned_and_the_node_say
     );
 }
 
-pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
+pub(crate) async fn single_node_repairs_corrupt_blocks_from_its_archive() {
     let oracle = oracle();
     let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
@@ -188,7 +188,7 @@ pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
     cluster.stop(&[0]);
     ended_with(0, &cluster.ledger_tool(0, &["verify"]));
 
-    // The objects alone are a copy of the chain, also if their ranges overlap.
+    // The archived objects by themselves form a copy of the chain, even if their ranges overlap.
     let objects = files(&archive(&cluster, 0).join("fixture"), ".blocks");
     let objects: Vec<_> = objects
         .iter()
@@ -205,7 +205,7 @@ pub(crate) async fn a_lone_node_repairs_damaged_blocks_from_its_archive() {
     );
 }
 
-pub(crate) async fn damage_in_the_archive_is_reported_until_the_blocks_are_read_again() {
+pub(crate) async fn archive_corruption_is_reported_until_blocks_are_readable() {
     let oracle = oracle();
     let mut cluster = start(archiving(ClusterSpec::of(1)), &[0]).await;
     cluster.grow(0, 12, &oracle).await;
@@ -222,7 +222,7 @@ pub(crate) async fn damage_in_the_archive_is_reported_until_the_blocks_are_read_
     assert_has_a_gap(&cluster, 0).await;
     assert_has(
         &cluster.channel_info(0, cluster.channel()),
-        "in the archive is damaged",
+        "in the archive is corrupt",
     );
 
     fs::write(&object, good).expect("restored");
@@ -232,7 +232,7 @@ pub(crate) async fn damage_in_the_archive_is_reported_until_the_blocks_are_read_
         .await;
 }
 
-pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_one() {
+pub(crate) async fn new_node_catches_up_from_the_unpruned_member() {
     let oracle = oracle();
     let mut cluster = Cluster::new(&ClusterSpec::of(3).with_spares(1).with_small_segments());
     for node in [0, 1] {
@@ -242,7 +242,8 @@ pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_
     cluster.grow(0, 6, &oracle).await;
     cluster.set_batch_count(0, 2).await;
     cluster.grow(0, 14, &oracle).await;
-    // All but the window: a hint at the first block is good only while no more blocks go.
+    // Wait until only the retention window is left: a hint about the first block is valid only once pruning has
+    // stopped.
     for node in [0, 1] {
         cluster.until_pruned(node, 22 - 4).await;
         assert_has_a_gap(&cluster, node).await;
@@ -255,6 +256,19 @@ pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_
     let told = ended_with(1, &cluster.ordain_at(0, &["backup", "-o", "whole"]));
     assert_has(&told, "has pruned block 2 ");
     let (_, from) = told.trim_end().rsplit_once("--from ").expect("a hint");
+    let connection = cluster
+        .connection_file_of("all", &[0, 1, 2])
+        .display()
+        .to_string();
+    let continued = ended_with(0, &cluster.ordain(&["backup", "-o", "whole", "-c", &connection]));
+    assert_has(&continued, "did not deliver block 2; continuing with ");
+    let hash = |output: &str| {
+        output
+            .split_once("newest hash ")
+            .map(|(_, rest)| rest[..64].to_owned())
+    };
+    let direct = ended_with(0, &cluster.ordain_at(2, &["backup", "-o", "direct"]));
+    assert_eq!(hash(&continued).expect("a hash"), hash(&direct).expect("a hash"));
     let part = ["backup", "-o", "part", "--from", from];
     ended_with(0, &cluster.ordain_at(0, &[&part[..], &["--to", "20"]].concat()));
     ended_with(0, &cluster.ordain_at(2, &part));
@@ -271,7 +285,7 @@ pub(crate) async fn a_newcomer_catches_up_past_pruned_members_from_the_complete_
         .expect("the config block");
     assert_has(
         &ended_with(2, &cluster.ledger_tool(0, &["verify"])),
-        "has to stay",
+        "pruning must keep",
     );
 }
 
@@ -311,7 +325,7 @@ pub(crate) async fn members_without_archives_never_prune_the_last_copy() {
     }
 }
 
-pub(crate) async fn an_absent_member_holds_blocks_back_for_another_window_and_is_named() {
+pub(crate) async fn absent_member_delays_pruning_and_is_reported() {
     let oracle = oracle();
     let mut cluster = start(archiving(ClusterSpec::of(3)), &THREE).await;
     cluster.stop(&[2]);
@@ -321,7 +335,7 @@ pub(crate) async fn an_absent_member_holds_blocks_back_for_another_window_and_is
     });
     assert!(said.await.first_block <= 21 - 8);
     let absent = format!(
-        "{} does not answer, and blocks",
+        "{} is not responding, so blocks",
         cluster.members[2].addresses().cluster
     );
     assert_has(&cluster.channel_info(0, cluster.channel()), &absent);
@@ -334,7 +348,7 @@ pub(crate) async fn an_absent_member_holds_blocks_back_for_another_window_and_is
         .await;
 }
 
-pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
+pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
     let oracle = oracle();
     let mut cluster = Cluster::start(&ClusterSpec::of(1).with_small_segments()).await;
     cluster.grow(0, 8, &oracle).await;
@@ -354,7 +368,7 @@ pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
     for part in [
         "blocks 0 to 7 would be pruned",
         "cut-off: blocks written before 2",
-        "needs --last-copy",
+        "requires --last-copy",
         "new peers",
     ] {
         assert_has(&told, part);
@@ -390,7 +404,7 @@ pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
     assert_has_a_gap(&cluster, 0).await;
     assert_has(
         &ended_with(3, &cluster.ordain_at(0, &["doctor"])),
-        "serves its blocks before 8",
+        "serves blocks before block 8",
     );
 
     cluster.members[0].node.kill();
@@ -402,7 +416,7 @@ pub(crate) async fn the_last_copy_goes_only_when_the_operator_says_so() {
 
 /// Fabric's orderer joins as a follower, once with archives and once with one complete member.
 pub(crate) async fn fabrics_orderer_catches_up_past_pruned_members() {
-    let program = Program::other().expect("ORDAIN_OTHER names Fabric's orderer");
+    let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
     let mut spec = ClusterSpec::of(3).with_spares(1).for_fabric();
     spec.key = client::crypto::KeyType::P256;
     let mut with_complete = Cluster::new(&spec.clone().with_small_segments());

@@ -1,4 +1,4 @@
-//! Certificates that were renewed with new keys are put into the channels by `ordain config rotate`.
+//! `ordain config rotate` adds certificates with new keys to the channel configs.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -14,7 +14,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::http::Caller;
 use tests::fixture::metrics::Scrape;
 
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 20;
 
 fn reloading(spec: ClusterSpec) -> ClusterSpec {
@@ -34,16 +34,16 @@ fn ordain(cluster: &Cluster, arguments: &[&str]) -> Command {
     command
 }
 
-/// The same, signed by the nodes' administrator.
+/// Like `ordain`, but signs as the nodes' administrator.
 fn signed(cluster: &Cluster, arguments: &[&str]) -> Command {
     let mut command = ordain(cluster, arguments);
     command.arg("--sign-as").arg(cluster.admin_msp());
     command
 }
 
-/// Runs a command, which must end with `status` and print all `parts`.
+/// Runs a command, which must exit with `status` and print all `parts`.
 fn assert_says(mut command: Command, status: i32, parts: &[&str]) -> String {
-    let output = command.output().expect("it runs");
+    let output = command.output().expect("the process should run");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(status), "{command:?}: {said}");
     for part in parts {
@@ -56,10 +56,14 @@ fn address(cluster: &Cluster, node: usize) -> String {
     cluster.members[node].addresses().client.to_string()
 }
 
-/// Each node uses the keys in its files, and all its channels have them.
+/// Asserts that each node uses the keys in its files, and that all its channels list them.
 async fn assert_rotated(cluster: &Cluster) {
     for node in cluster.all() {
-        let keys = cluster.admin(node).keys().await.expect("an answer");
+        let keys = cluster
+            .admin(node)
+            .keys()
+            .await
+            .expect("the request should get a response");
         let file = fs::read_to_string(cluster.members[node].tls_files().certificate);
         assert_eq!(keys.server_in_use, file.ok(), "node {node}");
         assert!(!keys.channels.is_empty(), "{keys:?}");
@@ -83,7 +87,7 @@ async fn reports_new_key(cluster: &Cluster) -> bool {
     Scrape::parse(&metrics).value("ordain_new_key_pending") > 0.0
 }
 
-pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_under_load() {
+pub(crate) async fn one_command_rotates_all_keys_under_load() {
     let spec = ClusterSpec {
         settings: "Metrics:\n  Provider: prometheus\n".to_owned(),
         ..ClusterSpec::of(3)
@@ -118,11 +122,11 @@ pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_und
     let steps = [
         "channel fixture: new keys of",
         "channel alone",
-        "orders nothing until",
+        "will stall until",
     ];
     assert_says(signed(&cluster, &["config", "rotate", "--dry-run"]), 0, &steps);
     let unsigned = [
-        "lacks signatures of OrdererMSP",
+        "missing signatures from OrdererMSP",
         "nothing was submitted",
         "--output",
     ];
@@ -159,11 +163,16 @@ pub(crate) async fn one_command_puts_new_keys_of_all_nodes_into_all_channels_und
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped() {
+pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let (all, oracle) = (cluster.all(), oracle());
     let [first, second] = [0, 1].map(|node| address(&cluster, node));
-    let old = cluster.admin(0).keys().await.expect("an answer").tls;
+    let old = cluster
+        .admin(0)
+        .keys()
+        .await
+        .expect("the request should get a response")
+        .tls;
     cluster.members[0].install(&cluster.second_tls_files(0));
     let refused = cluster.admin(0).switch_tls_keys(&old.expect("TLS")).await;
     assert!(
@@ -171,7 +180,7 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
         "{refused:?}"
     );
 
-    // With one node down, no other can be spared.
+    // With one node down, rotating another would lose the quorum.
     cluster.stop(&[2]);
     let is_missed = |info: &client::participation::ChannelInfo| {
         info.consensus.as_ref().is_some_and(|told| told.missing() == [3])
@@ -182,7 +191,7 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
         signed(&cluster, &hasty),
         1,
         &[
-            "until the channels know who is active",
+            "for the channels to refresh their active members",
             "would lose its quorum",
             "run this command again",
         ],
@@ -190,7 +199,8 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
     cluster.orders(&[0, 1], &oracle).await;
     cluster.members[2].node.start();
 
-    // Where others must sign, the update goes round as a file. The node is then out until the command runs again.
+    // If other signatures are needed, the update is written to a file. The node is then out of service until the
+    // command runs again.
     let written = ["updates/fixture.pb", "ordain config sign"];
     assert_says(
         ordain(&cluster, &["config", "rotate", "--output", "updates"]),
@@ -220,7 +230,7 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
     let said = assert_says(signed(&cluster, &["config", "rotate", "--yes"]), 0, &[&second]);
     assert!(
         said.starts_with(&first),
-        "the one that is out comes first:\n{said}"
+        "the excluded node should be rotated first:\n{said}"
     );
 
     // A node that was restarted with its new files too early.
@@ -231,13 +241,13 @@ pub(crate) async fn a_rotation_waits_for_a_quorum_and_goes_on_where_it_stopped()
     assert_says(
         signed(&cluster, &["config", "rotate", "--yes"]),
         0,
-        &["uses these keys already"],
+        &["already uses these keys"],
     );
     assert_rotated(&cluster).await;
     cluster.assert_converged(&all, &oracle).await;
 }
 
-pub(crate) async fn bft_members_switch_tls_keys_while_they_run_and_are_restarted_for_enrolment_keys() {
+pub(crate) async fn bft_rotation_restarts_only_for_enrolment_keys() {
     let mut cluster = Cluster::start(&reloading(ClusterSpec::bft(4))).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -251,24 +261,27 @@ pub(crate) async fn bft_members_switch_tls_keys_while_they_run_and_are_restarted
     }
     cluster.members[3]
         .node
-        .wait_for("BFT channels know this node by the old one", TIMEOUT);
+        .wait_for("BFT channels identify this node by the old key", TIMEOUT);
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     let mut rotate = signed(&cluster, &["config", "rotate", "--yes"]);
-    let mut rotate = rotate.stdout(Stdio::piped()).spawn().expect("it runs");
+    let mut rotate = rotate
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the process should run");
     let mut restarts = 0;
     for line in BufReader::new(rotate.stdout.take().expect("a pipe")).lines() {
-        if line.expect("a line") == format!("{}: restart it now", address(&cluster, 3)) {
+        if line.expect("a line") == format!("{}: restart the node now", address(&cluster, 3)) {
             cluster.stop(&[3]);
             cluster.members[3].node.start();
             restarts += 1;
         }
     }
-    assert!(rotate.wait().expect("it ends").success());
+    assert!(rotate.wait().expect("the operation should finish").success());
     assert_eq!(restarts, 1);
     assert_rotated(&cluster).await;
     load.goes_on(GOES_ON).await;
     load.stop().await;
-    // All that have new keys are needed for the quorum.
+    // The quorum now needs every node that has new keys.
     cluster.stop(&[2]);
     cluster.assert_converged(&[0, 1, 3], &oracle).await;
 }

@@ -1,4 +1,4 @@
-//! MSP configs: is an organisation with such a one accepted (`docs/spec/rules.md` §8.1, §10.1)?
+//! Validation of an organisation's MSP config (`docs/spec/rules.md` §8.1, §10.1).
 
 use configtx::Bundle;
 use configtx::capability::encode_capabilities;
@@ -19,7 +19,7 @@ struct Case {
     expect_valid: bool,
 }
 
-/// Runs one of `msps/cases.json`.
+/// Runs one case from `msps/cases.json`.
 pub(crate) fn check(folder: &Folder, case: &Value, findings: &mut Findings) -> Result<(), String> {
     let case: Case = parse(case)?;
     let msp = folder.bytes(&case.msp_config_file)?;

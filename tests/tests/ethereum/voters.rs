@@ -1,6 +1,6 @@
-//! A channel that three nodes order, with four voters as processes of their own, and somebody who has money.
+//! A channel ordered by three nodes, with four voter processes and a user who holds funds.
 //!
-//! A voter's process is this program again, told by a variable who it is.
+//! Each voter is a separate process of this test binary, identified by an environment variable.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -29,18 +29,18 @@ use tests::fixture::process::Node;
 use super::anvil::{Anvil, CHAIN};
 use super::{ETHER, TEST, TIMEOUT};
 
-/// Set in a voter's process: its folder.
+/// Environment variable that holds a voter process's folder.
 const VOTER: &str = "ORDAIN_VOTER";
-/// What such a process says when it votes.
+/// Printed by a voter process once it is ready.
 const READY: &str = "this voter votes";
 const LIAR: &str = "liar";
-/// A deposit that was never made.
+/// A fake deposit.
 const FALSE: u64 = 666;
 const NODES: usize = 3;
-/// Those who vote, and one who does not.
+/// The voting members, followed by the non-voting user.
 pub(crate) const VOTERS: [&str; 4] = ["north", "south", "east", "west"];
 const USER: &str = "user";
-/// Keys for Ethereum with their addresses. Every development chain has given them ether.
+/// Ethereum keys with their addresses. Every development chain funds these accounts.
 const KEYS: [[&str; 2]; 4] = [
     [
         "59c6995e998f97a5a0044966f0945389dc9e86dae88c7a8412f4603b6b78690d",
@@ -60,7 +60,7 @@ const KEYS: [[&str; 2]; 4] = [
     ],
 ];
 
-/// Addresses of the voters in the order that the contract wants.
+/// Returns the voters' addresses in the order that the contract requires.
 pub(crate) fn addresses() -> Vec<&'static str> {
     let mut addresses = KEYS.map(|[_, address]| address);
     addresses.sort_by_key(|address| address.to_lowercase());
@@ -77,13 +77,13 @@ pub(crate) struct Channel {
 
 impl Channel {
     pub(crate) async fn start() -> Self {
-        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
+        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder should be created");
         let channel = ChannelId::parse("ether").expect("a name");
         let members = [&VOTERS[..], &[USER]].concat();
         let files = devnet::members::make_with_nodes(folder.path(), &channel, &members, NODES);
         let node = |number: usize| {
             let own = folder.path().join(format!("orderer{number}"));
-            // Its settings name files from its own folder on.
+            // The node's settings use paths relative to its own folder.
             let mut node = Node::new(&own).within(&["env", "-C", own.to_str().expect("text")]);
             node.start();
             node
@@ -96,7 +96,7 @@ impl Channel {
         };
         let file = sdk::ConnectionFile::read(&network::connection_file(started.path())).expect("a file");
         for admin in file.admins().expect("admin clients") {
-            admin.join(started.genesis()).await.expect("the node joins");
+            admin.join(started.genesis()).await.expect("the node should join");
         }
         started
     }
@@ -111,7 +111,7 @@ impl Channel {
             .into()
     }
 
-    /// The agent of the one who has money, in this process.
+    /// Starts the user's agent in this process.
     pub(crate) async fn user(&self) -> Member {
         let own = &self.files[VOTERS.len()].folder;
         Member::start(settings(own), Rules::default())
@@ -119,9 +119,9 @@ impl Channel {
             .expect("an agent")
     }
 
-    /// Gives the channel its voters, and ether that this contract holds.
+    /// Configures the channel's voters and an ether asset backed by this contract.
     pub(crate) async fn set_up(&self, user: &Member, contract: &str) {
-        let contract = hex::decode(contract.trim_start_matches("0x")).expect("an address");
+        let contract = hex::decode(contract.trim_start_matches("0x")).expect("the address should be valid");
         let outside = Outside {
             chain_id: CHAIN,
             contract: contract.into(),
@@ -129,7 +129,9 @@ impl Channel {
         let voter = |(name, [_, address]): (&&str, &[&str; 2])| Voter {
             organisation: (*name).to_owned(),
             power: 1,
-            release_key: hex::decode(&address[2..]).expect("an address").into(),
+            release_key: hex::decode(&address[2..])
+                .expect("the address should be valid")
+                .into(),
         };
         let setup = Setup {
             interval_ms: 200,
@@ -143,7 +145,7 @@ impl Channel {
             ..setup::defaults()
         };
         let code = user.setup(self.sign(&setup)).await;
-        assert_eq!(code.expect("an answer"), Code::Ok);
+        assert_eq!(code.expect("the request should get a response"), Code::Ok);
     }
 
     pub(crate) fn tag(&self) -> ChannelTag {
@@ -161,12 +163,13 @@ impl Channel {
         SignedSetup { body, signatures }
     }
 
-    /// Writes what each voter is told. The last one also lies.
+    /// Writes each voter's settings. The last voter is also made Byzantine.
     pub(crate) fn tell_voters(&self, anvil: &Anvil) {
         for (place, (files, [key, _])) in self.files.iter().zip(&KEYS).enumerate() {
             let file = files.folder.join("ethereum.key");
             fs::write(&file, key).expect("a key");
-            fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("a key of its own");
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o600))
+                .expect("the key's permissions should be settable");
             let file = file.to_str().expect("text");
             let settings = [
                 ("Asset", ETHER),
@@ -181,7 +184,8 @@ impl Channel {
             let text = serde_json::to_string(&settings).expect("text");
             fs::write(files.folder.join("eth_deposits.json"), text).expect("settings");
             if place + 1 == VOTERS.len() {
-                fs::write(files.folder.join(LIAR), &anvil.contract).expect("a lie");
+                fs::write(files.folder.join(LIAR), &anvil.contract)
+                    .expect("the marker file should be writable");
             }
         }
     }
@@ -189,7 +193,7 @@ impl Channel {
     /// Starts a voter, and waits until it votes.
     pub(crate) fn start_voter(&mut self, voter: usize) {
         let folder = &self.files[voter].folder;
-        let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
+        let mut command = Command::new(std::env::current_exe().expect("the test binary should have a path"));
         command
             .args(["--exact", TEST, "--nocapture"])
             .env(VOTER, folder)
@@ -200,10 +204,10 @@ impl Channel {
         self.voters[voter] = Some(process);
     }
 
-    /// Ends a voter at once, as a power cut would.
+    /// Kills a voter, simulating a power failure.
     pub(crate) fn kill_voter(&mut self, voter: usize) {
-        let process = self.voters[voter].take().expect("it runs");
-        process.kill().expect("a process of ours can be killed");
+        let process = self.voters[voter].take().expect("the process should run");
+        process.kill().expect("the child process should be killable");
     }
 }
 
@@ -236,14 +240,14 @@ fn settings(folder: &Path) -> MemberSettings {
     }
 }
 
-/// The folder of the voter that this process is, if it is one.
+/// Returns the voter's folder if this process is a voter.
 pub(crate) fn own_folder() -> Option<PathBuf> {
     std::env::var_os(VOTER).map(PathBuf::from)
 }
 
-/// Votes until it is killed.
+/// Votes until the process is killed.
 pub(crate) async fn vote(folder: &Path) {
-    listeners::register().expect("names that are free");
+    listeners::register().expect("the listener names should be unused");
     let text = fs::read_to_string(folder.join("eth_deposits.json")).expect("settings");
     let told: Settings = serde_json::from_str(&text).expect("settings");
     let member = Member::start(settings(folder), Rules::default())
@@ -252,20 +256,24 @@ pub(crate) async fn vote(folder: &Path) {
     member
         .listeners()
         .run(listeners::ethereum::NAME, told)
-        .expect("it is registered");
+        .expect("the listener should be registered");
     if let Ok(contract) = fs::read_to_string(folder.join(LIAR)) {
         let told = Settings::from([("contract".to_owned(), contract)]);
         let liar: ListenFunc = Arc::new(|_, service, store| Box::pin(lie(service, store)));
-        register_listener(LIAR, liar).expect("a name that is free");
-        member.listeners().run(LIAR, told).expect("it is registered");
+        register_listener(LIAR, liar).expect("the listener name should be unused");
+        member
+            .listeners()
+            .run(LIAR, told)
+            .expect("the listener should be registered");
     }
     eprintln!("{READY}");
     std::future::pending().await
 }
 
-/// Tells of deposits for its own account that nobody has made.
+/// Reports fake deposits to the Byzantine voter's own account.
 async fn lie(service: Service, store: Arc<dyn EventStore>) -> Result<(), services::listeners::ListenError> {
-    let contract = hex::decode(service.settings["contract"].trim_start_matches("0x")).expect("an address");
+    let contract = hex::decode(service.settings["contract"].trim_start_matches("0x"))
+        .expect("the address should be valid");
     for number in 0..100_u8 {
         let credit = CreditAccount {
             account: liar().account().to_bytes(),
@@ -283,7 +291,7 @@ async fn lie(service: Service, store: Arc<dyn EventStore>) -> Result<(), service
     Ok(())
 }
 
-/// Who gains if a lie is believed.
+/// Returns the account that the fake deposits would credit.
 pub(crate) fn liar() -> AccountKey {
     AccountKey::from_seed([0xee; 32])
 }

@@ -14,9 +14,9 @@ use tests::fixture::members::{EURO, Members, set_up};
 use crate::assert_contains;
 use crate::softhsm::{PIN, SoftHsm};
 
-/// Administrator, client and node have their keys in one token.
+/// The administrator, the client and the node share one token.
 #[tokio::test(flavor = "multi_thread")]
-async fn ordain_signs_a_config_update_and_envelopes_with_keys_in_a_token() {
+async fn ordain_signs_updates_and_envelopes_with_token_keys() {
     let hsm = SoftHsm::behind_proxy(0);
     let mut cluster = Cluster::new(&ClusterSpec {
         key: KeyType::P256,
@@ -45,12 +45,12 @@ async fn ordain_signs_a_config_update_and_envelopes_with_keys_in_a_token() {
     let output = broadcast();
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    assert_contains(&said, "pkcs11.yaml: token \"ForOrdain\" refuses the PIN");
+    assert_contains(&said, "pkcs11.yaml: token \"ForOrdain\" rejected the PIN");
     assert!(!said.contains(PIN), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_keeps_a_message_that_its_token_cannot_sign_yet_also_when_it_is_killed() {
+async fn agent_keeps_unsigned_message_across_kill() {
     let (hsm, mut members) = (SoftHsm::behind_proxy(0), Members::new());
     members.start().await;
     let north = members.member("north").await;
@@ -77,7 +77,7 @@ async fn an_agent_keeps_a_message_that_its_token_cannot_sign_yet_also_when_it_is
         .await;
         let (status, body) = caller.get("/readyz").await.unwrap();
         assert_eq!(status, 503, "{body}");
-        assert_contains(&body, "the HSM does not sign");
+        assert_contains(&body, "HSM signing failed");
         if is_killed {
             bank.kill();
             hsm.plug_in();

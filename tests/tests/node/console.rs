@@ -1,5 +1,5 @@
-//! `ordain console` and `ordain find` over three real nodes, one of which is killed. With `ORDAIN_OTHER`, also over that program:
-//! the orderer of Hyperledger Fabric, v2.5 or v3.
+//! `ordain console` and `ordain find` against three real nodes, one of which is killed. If `ORDAIN_OTHER` is set, the
+//! test also covers Hyperledger Fabric's orderer (v2.5 or v3).
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -30,9 +30,9 @@ impl Page {
             .arg(cache)
             .stdout(Stdio::piped())
             .spawn()
-            .expect("ordain runs");
+            .expect("ordain should run");
         let mut line = String::new();
-        let output = console.stdout.take().expect("it is piped");
+        let output = console.stdout.take().expect("the output should be piped");
         BufReader::new(output).read_line(&mut line).expect("a line");
         let (address, token) = line
             .trim_end()
@@ -41,14 +41,14 @@ impl Page {
             .unwrap_or_else(|| panic!("no link in {line:?}"));
         let port = address.rsplit(':').next().expect("a port");
         let cookie = format!("console-{port}={token}");
-        let browser = Caller::plain(&address.parse().expect("an address"));
+        let browser = Caller::plain(&address.parse().expect("the address should be valid"));
         Self {
             console,
             browser: browser.with_header("cookie", HeaderValue::from_str(&cookie).expect("a cookie")),
         }
     }
 
-    /// None for errors, which are there while nodes are down.
+    /// Returns `None` for error responses, which occur while nodes are down.
     async fn get(&self, path: &str) -> Option<Value> {
         let (status, body) = self.browser.get(path).await.expect("the console answers");
         (status == 200).then(|| serde_json::from_str(&body).expect("JSON"))
@@ -75,10 +75,13 @@ async fn start(program: &Program) -> Cluster {
     cluster
 }
 
-/// Has a transaction ordered, waits until the page finds it, and returns its id.
+/// Orders a transaction, waits until the console finds it, and returns its ID.
 async fn order_and_find(cluster: &Cluster, node: usize, page: &Page) -> String {
     let envelope = cluster.signer().transaction(Bytes::from_static(b"{\"car\":7}"));
-    cluster.submit(node, envelope.bytes).await.expect("it is ordered");
+    cluster
+        .submit(node, envelope.bytes)
+        .await
+        .expect("the envelope should be ordered");
     let id = envelope.tx_id.to_string();
     let path = format!("/api/find?text={id}");
     let found = cluster.wait_for_some("the index has the transaction", async || page.get(&path).await);
@@ -91,10 +94,10 @@ async fn order_and_find(cluster: &Cluster, node: usize, page: &Page) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_shows_a_cluster_and_its_blocks_while_the_leader_is_killed() {
+async fn console_shows_cluster_and_blocks_despite_leader_kill() {
     let other = Program::other();
     if other.is_none() {
-        println!("without Fabric's orderer, since ORDAIN_OTHER names none");
+        println!("skipping Fabric's orderer: ORDAIN_OTHER is not set");
     }
     for program in [Program::ours()].into_iter().chain(other) {
         let mut cluster = start(&program).await;
@@ -128,7 +131,7 @@ async fn the_console_shows_a_cluster_and_its_blocks_while_the_leader_is_killed()
             .arg("--cache")
             .arg(&cache)
             .output()
-            .expect("ordain runs");
+            .expect("ordain should run");
         let found: Value = serde_json::from_slice(&found.stdout).expect("JSON");
         assert!(found["block"].as_u64().is_some_and(|block| block > 0), "{found}");
     }

@@ -1,4 +1,4 @@
-//! `ordain doctor` and `orderer doctor` over real nodes: what they find where something is wrong, and what they say to do.
+//! The findings and advice of `ordain doctor` and `orderer doctor`, against real nodes.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -10,7 +10,7 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 use super::operations::status_until;
 
-/// How long anything may take on a busy machine.
+/// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -24,10 +24,10 @@ fn ordain_doctor(cluster: &Cluster) -> Output {
         .args(["doctor", "-c"])
         .arg(connection)
         .output()
-        .expect("ordain runs")
+        .expect("ordain should run")
 }
 
-/// Runs it until it ends with `code`, as nodes need a moment to find each other.
+/// Repeats a command until it exits with `code`, because nodes need time to connect to each other.
 fn until(code: i32, run: impl Fn() -> Output) -> String {
     let began = Instant::now();
     loop {
@@ -50,7 +50,7 @@ fn address(cluster: &Cluster, node: usize) -> String {
     cluster.members[node].addresses().cluster.to_string()
 }
 
-/// The text of the finding at `place`, with what to do.
+/// Returns the text and advice of the finding for `place`.
 fn finding(shown: &str, place: &str) -> String {
     let from = shown
         .find(place)
@@ -64,42 +64,42 @@ fn finding(shown: &str, place: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_is_well_is_told_to_be_and_its_consenters_were_dialled() {
+async fn healthy_cluster_passes_and_consenters_are_dialled() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let shown = until(0, || ordain_doctor(&cluster));
     assert!(
-        shown.contains("3 of 3 consenters can be reached with the right certificate, 2 are needed"),
+        shown.contains("3 of 3 consenters are reachable with the correct certificate; a quorum requires 2"),
         "{shown}"
     );
     assert!(shown.contains("ok       clocks: within "), "{shown}");
-    assert!(shown.ends_with("\nnothing wrong was found\n"), "{shown}");
+    assert!(shown.ends_with("\nno problems found\n"), "{shown}");
     assert!(!shown.contains('\x1b'), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_node_is_found_with_what_that_means_for_the_quorum() {
+async fn stopped_node_is_reported_with_quorum_impact() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     cluster.members[1].node.kill();
     let shown = until(3, || ordain_doctor(&cluster));
     let gone = address(&cluster, 1);
     let consenter = finding(
         &shown,
-        &format!("consenter {gone} of fixture: cannot be reached from here: "),
+        &format!("consenter {gone} of fixture: unreachable from this host: "),
     );
     assert!(
-        consenter.contains("next: is the orderer running there"),
+        consenter.contains("next: check that the orderer is running"),
         "{consenter}"
     );
     let node = finding(&shown, &format!("PROBLEM  node {gone}: "));
-    assert!(node.contains("orderer doctor, run there"), "{node}");
-    let quorum = finding(&shown, "channel fixture: 2 of 3 consenters can be reached");
+    assert!(node.contains("orderer doctor on that machine"), "{node}");
+    let quorum = finding(&shown, "channel fixture: 2 of 3 consenters are reachable");
     assert!(
-        quorum.contains("next: if one more fails, the channel stops"),
+        quorum.contains("next: one more failure will halt the channel"),
         "{quorum}"
     );
 }
 
-/// A cluster of three whose last node runs with a TLS pair that no config knows.
+/// Starts a cluster of three whose last node uses a TLS key pair that is not in the config.
 async fn with_another_pair() -> Cluster {
     let mut cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let node = &mut cluster.members[2].node;
@@ -112,11 +112,11 @@ async fn with_another_pair() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_another_tls_pair_than_the_config_has_is_found_with_both_certificates() {
+async fn tls_mismatch_is_reported_with_both_certificates() {
     let cluster = with_another_pair().await;
     let shown = until(3, || ordain_doctor(&cluster));
     let place = format!(
-        "PROBLEM  consenter {} of fixture: it shows another key than the config has for it",
+        "PROBLEM  consenter {} of fixture: the node presents a different key than the one in the config",
         address(&cluster, 2)
     );
     let wrong = finding(&shown, &place);
@@ -132,7 +132,7 @@ async fn a_node_with_another_tls_pair_than_the_config_has_is_found_with_both_cer
 }
 
 #[tokio::test]
-async fn a_channel_in_quarantine_is_found_with_its_reason_and_the_way_back() {
+async fn quarantined_channel_is_reported_with_reason_and_remedy() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
@@ -164,62 +164,63 @@ async fn a_channel_in_quarantine_is_found_with_its_reason_and_the_way_back() {
     );
 }
 
-/// `orderer doctor` as a node's user runs it.
+/// Runs `orderer doctor` as the node's user would.
 fn orderer_doctor(cluster: &Cluster, node: usize, more: &[&str]) -> Output {
     Command::new(binaries::orderer())
         .arg("doctor")
         .args(more)
         .env("FABRIC_CFG_PATH", cluster.members[node].folder())
         .output()
-        .expect("orderer runs")
+        .expect("orderer should run")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn beside_a_running_node_the_doctor_finds_its_place_and_its_fellows() {
+async fn local_doctor_reports_membership_and_peers() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let shown = until(0, || orderer_doctor(&cluster, 0, &[]));
     for part in [
         format!(
-            "this node in fixture: it is the consenter {}, with the certificates that the config has",
+            "this node in fixture: this node is consenter {}, and its certificates match the config",
             address(&cluster, 0)
         ),
-        "3 of 3 consenters can be reached with the right certificate, 2 are needed".to_owned(),
+        "3 of 3 consenters are reachable with the correct certificate; a quorum requires 2".to_owned(),
         format!(
-            "general listener {}: process {} (orderer) listens there",
+            "general listener {}: process {} (orderer) is listening on this port",
             address(&cluster, 0),
             cluster.members[0].node.id()
         ),
-        "\nnothing wrong was found\n".to_owned(),
+        "\nno problems found\n".to_owned(),
     ] {
         assert!(shown.contains(&part), "{part} in\n{shown}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bft_member_is_recognised_by_its_enrolment_key() {
+async fn bft_member_is_recognised_by_enrolment_key() {
     let cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let shown = until(0, || orderer_doctor(&cluster, 0, &[]));
     let own = address(&cluster, 0);
     for part in [
-        &format!("it is the consenter {own}, with the enrolment key that the config has"),
-        "4 of 4 consenters can be reached with the right certificate, 3 are needed",
+        &format!("this node is consenter {own}, and its enrolment key matches the config"),
+        "4 of 4 consenters are reachable with the correct certificate; a quorum requires 3",
     ] {
         assert!(shown.contains(part), "{part} in\n{shown}");
     }
 
     cluster.exchange_identity(0);
     let shown = until(2, || orderer_doctor(&cluster, 0, &[]));
-    let place = format!("PROBLEM  this node in fixture: the config has another enrolment key for {own}");
+    let place =
+        format!("PROBLEM  this node in fixture: the config lists a different enrolment key for {own}");
     let wrong = finding(&shown, &place);
     assert!(
-        wrong.contains("next: give General.LocalMSPDir its old"),
+        wrong.contains("next: restore the old certificate and key in General.LocalMSPDir"),
         "{wrong}"
     );
 }
 
-/// As with the MSP id of another organisation in `orderer.yaml`: the node would run, and its blocks be refused.
+/// Simulates another organisation's MSP ID in `orderer.yaml`: the node would run, but its blocks would be rejected.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_blocks_nobody_would_take_is_told_so() {
+async fn unacceptable_block_signer_is_reported() {
     let cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let doctor = || {
         let mut command = Command::new(binaries::orderer());
@@ -227,15 +228,15 @@ async fn a_node_whose_blocks_nobody_would_take_is_told_so() {
             .arg("doctor")
             .env("FABRIC_CFG_PATH", cluster.members[0].folder());
         command.env("ORDERER_GENERAL_LOCALMSPID", "OtherMSP");
-        command.output().expect("orderer runs")
+        command.output().expect("orderer should run")
     };
     let shown = until(2, doctor);
     let wrong = finding(
         &shown,
-        "PROBLEM  this node in fixture: nobody will take the blocks that it signs, as ",
+        "PROBLEM  this node in fixture: blocks that this node signs as ",
     );
     assert!(
-        wrong.contains(" of OtherMSP: policy /Channel/Orderer/BlockValidation"),
+        wrong.contains(" of OtherMSP will be rejected: policy /Channel/Orderer/BlockValidation"),
         "{wrong}"
     );
     assert!(
@@ -253,14 +254,17 @@ fn bft_cluster() -> (Cluster, String) {
 }
 
 #[test]
-fn a_stopped_bft_member_is_told_of_a_wrong_msp_id_and_of_a_wrong_enrolment_key() {
+fn stopped_bft_member_reports_wrong_msp_id_and_key() {
     let (cluster, block) = bft_cluster();
     let own_place = |name: &str, value: &str| {
         let mut doctor = Command::new(binaries::orderer());
         doctor.args(["doctor", "--block", &block]);
         doctor.env("FABRIC_CFG_PATH", cluster.members[0].folder());
         let output = doctor.env(format!("ORDERER_GENERAL_{name}"), value).output();
-        finding(&stdout(&output.expect("orderer runs")), "this node in fixture: ")
+        finding(
+            &stdout(&output.expect("orderer should run")),
+            "this node in fixture: ",
+        )
     };
     let [own, other] = [0, 1].map(|node| address(&cluster, node));
     let msp = |folder: PathBuf| folder.display().to_string();
@@ -268,22 +272,24 @@ fn a_stopped_bft_member_is_told_of_a_wrong_msp_id_and_of_a_wrong_enrolment_key()
         (
             "LOCALMSPDIR",
             msp(cluster.node_msp(0)),
-            format!("it is the consenter {own}, with the enrolment key that the config has"),
+            format!("this node is consenter {own}, and its enrolment key matches the config"),
         ),
         (
             "LOCALMSPID",
             "OtherMSP".to_owned(),
-            format!("it is the consenter {own} of OrdererMSP, but General.LocalMSPID is OtherMSP"),
+            format!("this node is consenter {own} of OrdererMSP, but General.LocalMSPID is OtherMSP"),
         ),
         (
             "LOCALMSPDIR",
             msp(cluster.node_msp(1)),
-            format!("it listens as the consenter {own}, but has the enrolment key of {other}"),
+            format!(
+                "this node listens on the address of consenter {own}, but has the enrolment key of {other}"
+            ),
         ),
         (
             "LOCALMSPDIR",
             msp(cluster.second_node_msp(0)),
-            format!("the config has another enrolment key for {own}"),
+            format!("the config lists a different enrolment key for {own}"),
         ),
     ] {
         let found = own_place(name, &value);
@@ -292,7 +298,7 @@ fn a_stopped_bft_member_is_told_of_a_wrong_msp_id_and_of_a_wrong_enrolment_key()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_bft_member_with_a_wrong_msp_id_is_not_ready_until_it_is_corrected() {
+async fn bft_member_with_wrong_msp_id_is_not_ready() {
     let (mut cluster, _) = bft_cluster();
     let (all, variable) = (cluster.all(), "ORDERER_GENERAL_LOCALMSPID");
     cluster.members[3].node.set_variable(variable, "OtherMSP");
@@ -300,7 +306,7 @@ async fn a_running_bft_member_with_a_wrong_msp_id_is_not_ready_until_it_is_corre
     cluster.join(&all).await;
     let connection = cluster.connection_file(3);
     let shown = status_until(&connection, 3, "identity_refused");
-    assert!(shown.contains("as one of OrdererMSP, not of OtherMSP"), "{shown}");
+    assert!(shown.contains("under OrdererMSP, not OtherMSP"), "{shown}");
 
     cluster.stop(&[3]);
     cluster.members[3].node.set_variable(variable, "OrdererMSP");
@@ -309,7 +315,7 @@ async fn a_running_bft_member_with_a_wrong_msp_id_is_not_ready_until_it_is_corre
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn beside_a_node_with_another_tls_pair_the_doctor_shows_both_certificates() {
+async fn local_doctor_shows_both_certificates_on_tls_mismatch() {
     let cluster = with_another_pair().await;
     let file = cluster.folder().join("config.block");
     let block = cluster
@@ -321,20 +327,20 @@ async fn beside_a_node_with_another_tls_pair_the_doctor_shows_both_certificates(
     let shown = until(2, || orderer_doctor(&cluster, 2, &["--block", &file]));
     let wrong = finding(
         &shown,
-        "PROBLEM  this node in fixture: the config has another key for ",
+        "PROBLEM  this node in fixture: the config lists a different key for ",
     );
     for part in [
         "CN=o3second.orderers.example",
         "CN=o3.orderers.example",
-        "next: give the node its old certificate and key back",
+        "next: restore the node's old certificate and key",
     ] {
         assert!(wrong.contains(part), "{part} in\n{wrong}");
     }
 }
 
-/// Nobody else could order a config update then, so it has to be told before the files are exchanged.
+/// No other node could order a config update, so the config must be updated before the files are replaced.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_orderer_with_another_tls_pair_says_so_wherever_it_is_asked() {
+async fn sole_orderer_reports_tls_mismatch_on_every_interface() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
@@ -343,10 +349,10 @@ async fn the_only_orderer_with_another_tls_pair_says_so_wherever_it_is_asked() {
     cluster.members[0].install(&other);
     cluster.members[0].node.start();
     let what = format!(
-        "the channel's config has another TLS certificate for {}, which looks like this node, so it only follows: expected ",
+        "the channel's config has a different TLS certificate for {}, which appears to be this node, so the node runs only as a follower: expected ",
         address(&cluster, 0)
     );
-    let next = "next: give the node its old certificate and key back and restart it";
+    let next = "next: restore the node's old certificate and key and restart the node";
     cluster.members[0].node.wait_for(&what, TIMEOUT);
     let began = Instant::now();
     let reason = loop {
@@ -364,12 +370,12 @@ async fn the_only_orderer_with_another_tls_pair_says_so_wherever_it_is_asked() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_start_is_told_why_and_what_to_do() {
+async fn startup_failure_is_reported_with_cause_and_advice() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let node = &mut cluster.members[0].node;
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
-    // The certificate of one pair with the key of another.
+    // Combine the certificate of one key pair with the key of another pair.
     let (own, other) = (cluster.members[0].tls_files(), cluster.second_tls_files(0));
     std::fs::copy(&other.key, &own.key).expect("another key");
     let admin = cluster.members[0].addresses().admin.clone();
@@ -379,15 +385,18 @@ async fn a_node_that_cannot_start_is_told_why_and_what_to_do() {
     assert_eq!(output.status.code(), Some(2), "{shown}");
     let pair = finding(
         &shown,
-        "PROBLEM  settings: TLS of the general listener: certificate ",
+        "PROBLEM  settings: invalid TLS configuration for the general listener: certificate ",
     );
     assert!(
-        pair.contains("next: put certificate and key of one pair there"),
+        pair.contains("next: install a matching certificate and key"),
         "{pair}"
     );
-    let port = finding(&shown, &format!("PROBLEM  admin listener {admin}: process "));
+    let port = finding(
+        &shown,
+        &format!("PROBLEM  admin listener {admin}: the port is in use by process "),
+    );
     assert!(
-        port.contains(&format!("process {} ", std::process::id())) && port.contains("no orderer"),
+        port.contains(&format!("process {} ", std::process::id())) && port.contains("not an orderer"),
         "{port}"
     );
     drop(taken);
@@ -402,18 +411,18 @@ async fn a_node_that_cannot_start_is_told_why_and_what_to_do() {
     );
 }
 
-/// Members of BFT know each other by their enrolment keys, and need more than a majority.
+/// BFT members identify each other by their enrolment keys, and their quorum is larger than a majority.
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_bft_channel_the_doctor_looks_at_the_enrolment_key_and_the_quorum() {
+async fn doctor_checks_bft_enrolment_key_and_quorum() {
     let mut cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let own = address(&cluster, 3);
     let shown = until(0, || orderer_doctor(&cluster, 3, &[]));
     for part in [
         format!(
-            "this node in fixture: it is the consenter {own}, with the enrolment key that the config has"
+            "this node in fixture: this node is consenter {own}, and its enrolment key matches the config"
         ),
-        "4 of 4 consenters can be reached with the right certificate, 3 are needed".to_owned(),
-        "\nnothing wrong was found\n".to_owned(),
+        "4 of 4 consenters are reachable with the correct certificate; a quorum requires 3".to_owned(),
+        "\nno problems found\n".to_owned(),
     ] {
         assert!(shown.contains(&part), "{part} in\n{shown}");
     }
@@ -430,15 +439,16 @@ async fn on_a_bft_channel_the_doctor_looks_at_the_enrolment_key_and_the_quorum()
     cluster.exchange_identity(3);
     let file = file.display().to_string();
     let shown = until(2, || orderer_doctor(&cluster, 3, &["--block", &file]));
-    let place = format!("PROBLEM  this node in fixture: the config has another enrolment key for {own}");
+    let place =
+        format!("PROBLEM  this node in fixture: the config lists a different enrolment key for {own}");
     let wrong = finding(&shown, &place);
     assert!(
-        wrong.contains("next: give General.LocalMSPDir its old certificate"),
+        wrong.contains("next: restore the old certificate and key in General.LocalMSPDir"),
         "{wrong}"
     );
-    let quorum = finding(&shown, "channel fixture: 3 of 4 consenters can be reached");
+    let quorum = finding(&shown, "channel fixture: 3 of 4 consenters are reachable");
     assert!(
-        quorum.contains("next: if one more fails, the channel stops"),
+        quorum.contains("next: one more failure will halt the channel"),
         "{quorum}"
     );
 }

@@ -1,4 +1,6 @@
-//! The worst input just below and just above the limits of `docs/operating/limits.md`, under a memory cap.
+//! Tests worst-case inputs just below and just above the limits of `docs/operating/limits.md`, under a memory cap.
+//!
+//! `faults/wire.rs` covers the sizes of gRPC messages and envelopes. The other limits have tests beside the code that checks them.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +21,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::raw::{RawConnection, Rpc, framed};
 use tests::fixture::{binaries, memory};
 
-/// Runs a command with at most 1 GiB of writable memory, half of what the Helm chart allows.
+/// Runs a command with at most 1 GiB of writable memory, half of the Helm chart's limit.
 const MEMORY_CAP: [&str; 4] = ["sh", "-c", "ulimit -d 1048576 && exec \"$@\"", "sh"];
 
 fn element(number: u32, content: &[u8]) -> Vec<u8> {
@@ -29,7 +31,7 @@ fn element(number: u32, content: &[u8]) -> Vec<u8> {
     [&encoded, content].concat()
 }
 
-/// Empty groups with two elements each. Their names do not parse as protobuf.
+/// Builds `count` empty groups, each encoded as two protobuf elements. Their names do not parse as protobuf.
 fn groups(count: usize) -> Vec<u8> {
     let group = |number| element(2, &element(1, format!("g{number:x}").as_bytes()));
     (0..count).flat_map(group).collect()
@@ -40,7 +42,7 @@ fn nested_groups(levels: usize) -> Vec<u8> {
     (0..levels).fold(Vec::new(), wrap)
 }
 
-/// A config update with two elements and those of `write_set`.
+/// Builds a config update that consists of two protobuf elements plus the elements of `write_set`.
 fn update(write_set: &[u8]) -> Vec<u8> {
     [element(1, b"fixture"), element(3, write_set)].concat()
 }
@@ -148,12 +150,32 @@ async fn admin_api_limits_entries_and_body_size() {
         join(block(LIST_ELEMENTS_FLOOR + 1)).await,
     ];
     assert_boundary("exceeds the limit of 250000 elements", entries);
-    // The form around the file takes a few hundred bytes.
+    // The multipart form that wraps the file adds a few hundred bytes.
     let sizes = [
         join(vec![0; (1 << 20) - 1000]).await,
         join(vec![0; 1 << 20]).await,
     ];
     assert_boundary("request body too large", sizes);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deliver_requests_and_grpc_headers_are_limited() {
+    let network = capped_node().await;
+    let connection = RawConnection::open(&network).await;
+    let deliver = async |bytes| {
+        let outcome = connection.send(Rpc::Deliver, framed(&vec![0x0a; bytes])).await;
+        outcome.status.message().to_owned()
+    };
+    assert_boundary(
+        "vs. 262144",
+        [deliver(256 << 10).await, deliver((256 << 10) + 1).await],
+    );
+    // HTTP/2 counts 273 bytes for the other headers and the slash.
+    for (bytes, status) in [((16 << 10) - 280, 200), ((16 << 10) - 270, 431)] {
+        let call = connection.call_path(&format!("/{}", "x".repeat(bytes))).await;
+        let (_sender, response) = call.split();
+        assert_eq!(response.http_status().await, status);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -202,7 +224,7 @@ fn ordain(folder: &Path, arguments: &[&str]) -> String {
         .current_dir(folder)
         .stdout(Stdio::null())
         .output()
-        .expect("it runs");
+        .expect("the process should run");
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
         matches!(output.status.code(), Some(0..=2)),
@@ -245,7 +267,9 @@ fn commands_limit_files_and_flags() {
         ordain(folder.path(), &encode)
     });
     assert_boundary("limit of 256 MiB", sizes);
-    // The unknown key ends the command before it generates keys.
+    let zeros = |more| format!("[{}0]{}", "0,".repeat((2 << 20) - 2), " ".repeat(1 + more)).into_bytes();
+    assert_boundary("limit of 4 MiB", run(&["deliver", "-c", "input"], &zeros));
+    // The unknown option makes the command exit before it generates any keys.
     let users = [100_000, 100_001].map(|users| format!("A:a.example:users={users}:unknown=1"));
     assert_boundary(
         "limit of 100000",

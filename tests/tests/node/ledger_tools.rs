@@ -1,7 +1,7 @@
-//! `orderer ledger` and `ordain backup` as processes, beside nodes that run, are killed, and move.
+//! `orderer ledger` and `ordain backup` as processes, with running, killed and relocated nodes.
 //!
-//! What they find in damaged folders is tested in `orderer/src/tools/ledger/tests`; the pages `docs/operating/backup.md`
-//! and `recover.md` are run by the test `ledger_pages`.
+//! The reports of these tools for corrupt folders are tested in `orderer/src/tools/ledger/tests`. The `pages` suite
+//! runs `docs/operating/backup.md` and `recover.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,16 +22,18 @@ use tests::fixture::process::Node;
 
 const CHANNEL: &str = "fixture";
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Kills of an import, spread over the time that one takes.
+/// Number of times an import is killed, spread over its duration.
 const KILLS: u32 = 12;
 
 fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Runtime::new().expect("a runtime")
+    tokio::runtime::Runtime::new().expect("the runtime should start")
 }
 
 /// Runs `orderer ledger` with the settings in `folder`.
 fn ledger(folder: &Path, arguments: &[&str]) -> Output {
-    ledger_command(folder, arguments).output().expect("orderer runs")
+    ledger_command(folder, arguments)
+        .output()
+        .expect("orderer should run")
 }
 
 fn ledger_command(folder: &Path, arguments: &[&str]) -> Command {
@@ -48,7 +50,7 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&both).into_owned()
 }
 
-/// What a command printed that ended with this code.
+/// Asserts the exit code of a command and returns its output.
 fn ended(output: &Output, code: i32) -> String {
     assert_eq!(output.status.code(), Some(code), "{}", text(output));
     text(output)
@@ -59,7 +61,7 @@ fn report(output: &Output, code: i32) -> Value {
     serde_json::from_slice(&output.stdout).expect("one JSON object")
 }
 
-/// Has envelopes of these sizes ordered, each acknowledged as committed.
+/// Orders envelopes of these sizes at level `committed`.
 async fn order(network: &Network, sizes: &[usize]) {
     let options = BroadcastOptions {
         acknowledge: Some(Acknowledge::Committed),
@@ -107,12 +109,12 @@ fn path(path: &Path) -> &str {
     path.to_str().expect("a path of UTF-8")
 }
 
-/// Everything in a folder: paths and contents.
+/// Returns the paths and contents of all files in a folder.
 fn picture(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a folder") {
-            let path = entry.expect("an entry").path();
+            let path = entry.expect("the folder entry should be readable").path();
             if path.is_dir() {
                 files.push((path.clone(), Vec::new()));
                 folders.push(path);
@@ -126,7 +128,7 @@ fn picture(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn a_running_nodes_folder_is_checked_and_copied_beside_it() {
+fn running_nodes_folder_can_be_verified_and_copied() {
     let mut network = started(&NetworkSpec::default(), &[1000; 25]);
     let folder = network.node.folder().to_owned();
     let checked = report(&ledger(&folder, &["verify", "--json"]), 0);
@@ -138,7 +140,7 @@ fn a_running_nodes_folder_is_checked_and_copied_beside_it() {
     assert_eq!(seen, runtime().block_on(height(&network)));
     let said = ended(&ledger(&folder, &["verify"]), 0);
     assert!(
-        said.contains("a node runs on") && said.contains("everything is sound"),
+        said.contains("a node is running on") && said.contains("no problems found"),
         "{said}"
     );
     let copy = folder.join("copy");
@@ -157,7 +159,7 @@ fn a_running_nodes_folder_is_checked_and_copied_beside_it() {
 }
 
 #[test]
-fn a_node_does_not_start_while_its_folder_is_checked_and_a_lock_is_told() {
+fn lock_held_by_verification_blocks_startup_and_is_reported() {
     let mut network = started(&NetworkSpec::default(), &[10]);
     stop(&mut network);
     let lock = fs::File::open(network.data_folder().join("ordain.lock")).expect("the lock");
@@ -168,7 +170,7 @@ fn a_node_does_not_start_while_its_folder_is_checked_and_a_lock_is_told() {
 }
 
 #[test]
-fn a_channel_goes_to_another_folder_by_export_and_import_and_its_node_goes_on() {
+fn channel_resumes_after_export_and_import() {
     let mut network = started(&NetworkSpec::default(), &[1000; 25]);
     let folder = network.node.folder().to_owned();
     stop(&mut network);
@@ -213,14 +215,14 @@ fn a_channel_goes_to_another_folder_by_export_and_import_and_its_node_goes_on() 
     });
 }
 
-/// The genesis block as a file.
+/// Returns the serialized genesis block.
 fn protos_bytes(network: &Network) -> Vec<u8> {
     use prost::Message as _;
     network.genesis().encode_to_vec()
 }
 
 #[test]
-fn a_copy_of_another_network_is_refused_by_the_genesis_block() {
+fn copy_of_another_network_fails_genesis_check() {
     let mut network = started(&NetworkSpec::default(), &[10]);
     let folder = network.node.folder().to_owned();
     let copy = folder.join("copy");
@@ -239,12 +241,12 @@ fn a_copy_of_another_network_is_refused_by_the_genesis_block() {
         path(&target),
     ];
     let said = ended(&ledger(&folder, &arguments), 2);
-    assert!(said.contains("not the one of --genesis"), "{said}");
+    assert!(said.contains("does not match --genesis"), "{said}");
     assert_eq!(fs::read_dir(target.join("chains")).expect("a folder").count(), 0);
 }
 
 #[test]
-fn large_blocks_are_copied_and_an_import_killed_at_any_moment_leaves_all_or_nothing() {
+fn killed_import_of_large_blocks_is_atomic() {
     let spec = NetworkSpec {
         batch: BatchSpec {
             absolute_max_bytes: 40 << 20,
@@ -266,20 +268,25 @@ fn large_blocks_are_copied_and_an_import_killed_at_any_moment_leaves_all_or_noth
     let import =
         |target: &Path| ledger_command(&folder, &["import", path(&copy), "--location", path(target)]);
     let began = Instant::now();
-    ended(&import(&folder.join("whole")).output().expect("orderer runs"), 0);
+    ended(
+        &import(&folder.join("whole"))
+            .output()
+            .expect("orderer should run"),
+        0,
+    );
     let took = began.elapsed();
     let (mut whole, mut nothing) = (0, 0);
     for kill in 0..KILLS {
         let target = folder.join(format!("target-{kill}"));
-        let mut child = import(&target).spawn().expect("orderer runs");
+        let mut child = import(&target).spawn().expect("orderer should run");
         std::thread::sleep(took * kill / (KILLS - 2));
-        let _ = child.kill(); // it may have ended
-        child.wait().expect("it ends");
+        let _ = child.kill(); // the process may have exited already
+        child.wait().expect("the operation should finish");
         if target.join("chains").join(CHANNEL).exists() {
             whole += 1;
         } else {
             nothing += 1;
-            ended(&import(&target).output().expect("orderer runs"), 0);
+            ended(&import(&target).output().expect("orderer should run"), 0);
         }
         let checked = report(
             &ledger(&folder, &["verify", "--location", path(&target), "--json"]),
@@ -292,12 +299,12 @@ fn large_blocks_are_copied_and_an_import_killed_at_any_moment_leaves_all_or_noth
         );
         fs::remove_dir_all(target).expect("removed");
     }
-    println!("{whole} imports were whole, of {nothing} nothing was there");
+    println!("{whole} imports completed, {nothing} left nothing behind");
     assert!(nothing > 0);
 }
 
 #[test]
-fn a_backup_of_a_running_node_is_verified_goes_on_where_it_ended_and_can_be_imported() {
+fn online_backup_is_verified_resumable_and_importable() {
     let network = started(&NetworkSpec::default(), &[1000; 25]);
     let folder = network.node.folder().to_owned();
     let connection = network.connection_file();
@@ -306,7 +313,7 @@ fn a_backup_of_a_running_node_is_verified_goes_on_where_it_ended_and_can_be_impo
         Command::new(binaries::ordain())
             .args(["backup", "--json", "-c", path(&connection), "-o", path(&copy)])
             .output()
-            .expect("ordain runs")
+            .expect("ordain should run")
     };
     let first = report(&backup(), 0);
     assert_eq!(first["added"], first["height"]);
@@ -316,7 +323,7 @@ fn a_backup_of_a_running_node_is_verified_goes_on_where_it_ended_and_can_be_impo
     assert_eq!(second["height"].as_u64(), Some(height));
     assert!(second["added"].as_u64() < second["height"].as_u64() && second["added"].as_u64() > Some(0));
     assert_eq!(report(&backup(), 0)["added"], 0);
-    // As an interrupted run leaves it.
+    // Simulate an interrupted run.
     let whole = fs::read(&copy).expect("the copy");
     fs::write(&copy, &whole[..whole.len() - 100]).expect("cut");
     let again = backup();
@@ -333,18 +340,18 @@ fn a_backup_of_a_running_node_is_verified_goes_on_where_it_ended_and_can_be_impo
         0,
     );
     assert_eq!(checked["channels"][0]["height"].as_u64(), Some(height));
-    // Another channel's copy is never gone on with.
+    // A backup of another channel is never extended.
     let other = started(&NetworkSpec::default(), &[10; 25]);
     let refused = Command::new(binaries::ordain())
         .args(["backup", "-c", path(&other.connection_file()), "-o", path(&copy)])
         .output()
-        .expect("ordain runs");
+        .expect("ordain should run");
     assert_eq!(refused.status.code(), Some(1), "{}", text(&refused));
     assert_eq!(fs::read(&copy).expect("the copy"), whole);
 }
 
 #[test]
-fn folders_of_a_reference_orderer_are_refused_by_name_and_nothing_in_them_changes() {
+fn fabric_data_folders_are_rejected_and_left_unchanged() {
     let mut network = Network::new(&NetworkSpec::default());
     let data = network.data_folder();
     let log = data.join("etcdraft/wal/ch1/0000000000000000-0000000000000000.wal");
@@ -354,7 +361,7 @@ fn folders_of_a_reference_orderer_are_refused_by_name_and_nothing_in_them_change
     assert_eq!(network.node.start_in_vain(TIMEOUT).code(), Some(2));
     let said = network.node.stderr();
     assert!(
-        said.contains("0000000000000000-0000000000000000.wal is part of a raft log of the reference"),
+        said.contains("0000000000000000-0000000000000000.wal is part of a Fabric Raft log"),
         "{said}"
     );
     assert_eq!(picture(&data), before);
@@ -364,20 +371,19 @@ fn folders_of_a_reference_orderer_are_refused_by_name_and_nothing_in_them_change
     assert_eq!(network.node.start_in_vain(TIMEOUT).code(), Some(2));
     let said = network.node.stderr();
     assert!(
-        said.contains("is a data folder of the reference implementation")
-            && said.contains("orderer ledger import --fabric"),
+        said.contains("is a Fabric data folder") && said.contains("orderer ledger import --fabric"),
         "{said}"
     );
     let folder = network.node.folder().to_owned();
     let said = ended(&ledger(&folder, &["verify"]), 1);
     assert!(said.contains("orderer ledger import --fabric"), "{said}");
     let said = ended(&ledger(&folder, &["import", "--fabric", path(&data)]), 1);
-    assert!(said.contains("another FileLedger.Location"), "{said}");
+    assert!(said.contains("a different FileLedger.Location"), "{said}");
     assert_eq!(picture(&data), before);
 }
 
 #[test]
-fn a_join_that_a_reference_orderer_had_noted_and_not_begun_is_named_to_be_joined_again() {
+fn pending_fabric_join_is_reported_for_rejoining() {
     let network = Network::new(&NetworkSpec::default());
     let folder = network.node.folder().to_owned();
     let reference = folder.join("reference");
@@ -387,11 +393,8 @@ fn a_join_that_a_reference_orderer_had_noted_and_not_begun_is_named_to_be_joined
     fs::write(reference.join("index/CURRENT"), b"MANIFEST-000001\n").expect("written");
     let import = ["import", "--fabric", path(&reference)];
     let said = ended(&ledger(&folder, &import), 1);
-    assert!(
-        said.contains("is not the data folder of a Fabric orderer"),
-        "{said}"
-    );
-    // One of them has a block file, and no block in it yet.
+    assert!(said.contains("is not a Fabric orderer data folder"), "{said}");
+    // One of the channels has an empty block file.
     fs::create_dir(reference.join("chains/begun")).expect("made");
     fs::write(reference.join("chains/begun/blockfile_000000"), b"").expect("written");
     for name in ["noted", "begun"] {
@@ -411,7 +414,7 @@ fn a_join_that_a_reference_orderer_had_noted_and_not_begun_is_named_to_be_joined
 }
 
 #[test]
-fn what_cannot_be_done_is_refused_with_code_1() {
+fn invalid_operations_exit_with_code_1() {
     let folder = tempfile::tempdir().expect("a folder");
     let empty = folder.path().join("empty");
     fs::create_dir(&empty).expect("made");
@@ -438,7 +441,7 @@ fn what_cannot_be_done_is_refused_with_code_1() {
                 "--location",
                 "empty",
             ],
-            "--to is before --from",
+            "--to must not be less than --from",
         ),
         (&["import", "--location", "empty"], "FILE"),
         (
@@ -447,7 +450,7 @@ fn what_cannot_be_done_is_refused_with_code_1() {
         ),
         (
             &["import", "--fabric", "empty", "--location", "empty"],
-            "is not the data folder of a Fabric orderer",
+            "is not a Fabric orderer data folder",
         ),
         (
             &["import", "--fabric", "empty", "--all-stopped-at", "ch1"],
@@ -459,13 +462,13 @@ fn what_cannot_be_done_is_refused_with_code_1() {
         let output = ledger_command(&empty, arguments)
             .current_dir(folder.path())
             .output()
-            .expect("orderer runs");
+            .expect("orderer should run");
         let said = ended(&output, 1);
         assert!(said.contains(expected), "{arguments:?}: {said}");
     }
 }
 
-/// A member's blocks as a data folder of a reference orderer; its own data and log go aside, as `before`.
+/// Writes a member's blocks as a Fabric data folder, and moves its own data and log to `before`.
 fn as_reference(cluster: &Cluster, node: usize) -> PathBuf {
     let member = &cluster.members[node];
     let reference = member.folder().join("reference");
@@ -488,7 +491,7 @@ fn as_reference(cluster: &Cluster, node: usize) -> PathBuf {
 }
 
 #[test]
-fn three_members_go_over_from_reference_folders_together_and_order() {
+fn three_members_migrate_together_from_fabric_folders() {
     let runtime = runtime();
     let oracle = oracle();
     let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));
@@ -511,16 +514,18 @@ fn three_members_go_over_from_reference_folders_together_and_order() {
         let folder = cluster.members[node].folder().to_owned();
         let fabric = ["import", "--fabric", path(&reference)];
         let said = ended(&ledger(&folder, &[&fabric[..], &["--dry-run"]].concat()), 0);
-        let (_, token) = said.split_once("--all-stopped-at ").expect("what all must say");
+        let (_, token) = said
+            .split_once("--all-stopped-at ")
+            .expect("the output should contain the common stop token");
         let token = token.lines().next().expect("a line").trim().to_owned();
         assert!(
             said.contains(&format!("raft member {} of [1, 2, 3]", node + 1)),
             "{said}"
         );
-        // Without being told that all are stopped, or with another block, it is refused.
+        // The import is rejected without `--all-stopped-at`, or with a different block.
         let said = ended(&ledger(&folder, &fabric), 1);
         assert!(
-            said.contains("--all-stopped-at") && said.contains("nothing of it was imported"),
+            said.contains("--all-stopped-at") && said.contains("the channel was not imported"),
             "{said}"
         );
         let other = token.replace(&format!("@{height}@"), &format!("@{}@", height + 1));
@@ -536,15 +541,17 @@ fn three_members_go_over_from_reference_folders_together_and_order() {
         ended(&ledger(&folder, &["verify"]), 0);
         words.push(token);
     }
-    assert_eq!(words[0], words[1], "the members say the same");
-    // The third one is started with its old log, by mistake: it must not do any harm, and takes part.
+    assert_eq!(words[0], words[1], "the members should agree");
+    // The third member is mistakenly started with its old log. It must cause no harm and must vote.
     cluster.launch(&all);
     runtime.block_on(async {
         cluster.orders(&all, &oracle).await;
         let chain = cluster.agree(&all, &oracle).await;
         assert!(chain.len() as u64 > height);
         let newest = chain.last().expect("a block").decode().expect("a block");
-        let metadata = read_block_metadata(&newest).expect("metadata").expect("of raft");
+        let metadata = read_block_metadata(&newest)
+            .expect("metadata")
+            .expect("the block should have Raft metadata");
         assert!(metadata.raft_index > GAP, "{metadata:?}");
         cluster.members[0].node.kill();
         cluster.orders(&[1, 2], &oracle).await;
@@ -554,7 +561,7 @@ fn three_members_go_over_from_reference_folders_together_and_order() {
 }
 
 #[test]
-fn one_member_goes_over_while_the_others_run_and_takes_part_once_it_was_taken_off_the_list_and_put_back() {
+fn member_migrated_alone_votes_after_being_readded() {
     let runtime = runtime();
     let oracle = oracle();
     let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));
@@ -568,11 +575,11 @@ fn one_member_goes_over_while_the_others_run_and_takes_part_once_it_was_taken_of
         0,
     );
     let said = ended(&ledger(&folder, &["verify"]), 0);
-    assert!(said.contains("without a raft log"), "{said}");
+    assert!(said.contains("has no raft log for the channel"), "{said}");
     runtime.block_on(async {
         cluster.orders(&[0, 1], &oracle).await;
         cluster.members[2].node.start();
-        // The leader remembers what this member has confirmed.
+        // The leader remembers the entries that this member has acknowledged.
         let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
         cluster.until_height(2, height).await;
         cluster.mend(0, 2);
@@ -584,7 +591,7 @@ fn one_member_goes_over_while_the_others_run_and_takes_part_once_it_was_taken_of
 }
 
 #[test]
-fn a_log_from_an_old_copy_is_found_by_verify_and_such_a_member_only_follows() {
+fn stale_log_fails_verify_and_member_only_follows() {
     let runtime = runtime();
     let oracle = oracle();
     let mut cluster = runtime.block_on(Cluster::start(&ClusterSpec::of(3)));

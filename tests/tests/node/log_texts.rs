@@ -1,5 +1,5 @@
-//! The log texts that tools search for (`docs/spec/dropin.md` §2): each row of that table has a test over real nodes,
-//! here or in another suite, and [`PROVEN_BY`] says which.
+//! The log texts that tools search for (`docs/spec/dropin.md` §2). Each row of that table is tested against real nodes,
+//! here or in another suite, and [`PROVEN_BY`] lists the tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,111 +15,111 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::Node;
 
-/// How a row of the table begins, and the tests that prove it: `file::name` below the root of the repository.
+/// The start of each table row, and the tests that cover it, as `file::name` relative to the repository root.
 const PROVEN_BY: &[(&str, &[&str])] = &[
     (
         "`Beginning to serve requests`",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_told_in_order",
-            "tests/tests/node/log_texts.rs::a_start_is_told_with_the_number_of_chains_and_followers",
+            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
+            "tests/tests/node/log_texts.rs::startup_logs_number_of_chains_and_followers",
         ],
     ),
     (
         "`Registrar initializing without a system channel`",
-        &["tests/tests/node/log_texts.rs::a_start_is_told_with_the_number_of_chains_and_followers"],
+        &["tests/tests/node/log_texts.rs::startup_logs_number_of_chains_and_followers"],
     ),
     (
         "`Raft leader changed: 0 -> 1 channel=Ch node=1`",
-        &["tests/tests/cluster/told.rs::a_lone_member_leads_at_once_and_says_so"],
+        &["tests/tests/cluster/told.rs::sole_member_leads_immediately_and_logs_it"],
     ),
     (
         "`Raft leader changed: [0-9] -> `",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_told_in_order",
-            "tests/tests/cluster/told.rs::leaders_are_told_again_after_a_restart",
-            "tests/tests/cluster/told.rs::the_first_leader_is_the_one_that_the_channels_name_decides",
+            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
+            "tests/tests/cluster/told.rs::leaders_are_logged_again_after_restart",
+            "tests/tests/cluster/told.rs::channel_name_determines_the_first_leader",
         ],
     ),
     (
         "`Start accepting requests as Raft leader`",
         &[
-            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_told_in_order",
-            "tests/tests/cluster/told.rs::a_lone_member_leads_at_once_and_says_so",
+            "tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order",
+            "tests/tests/cluster/told.rs::sole_member_leads_immediately_and_logs_it",
         ],
     ),
     (
         "`Store ActiveNodes`",
         &[
-            "tests/tests/cluster/told.rs::leaders_are_told_again_after_a_restart",
-            "tests/tests/node/log_texts.rs::a_new_member_joins_without_an_error_in_any_log",
+            "tests/tests/cluster/told.rs::leaders_are_logged_again_after_restart",
+            "tests/tests/node/log_texts.rs::new_member_joins_without_logged_errors",
             "consensus/src/raft/core/tests/elections.rs::\
-             a_follower_says_who_is_active_when_it_or_the_members_change_and_not_again_and_again",
+             follower_logs_active_members_only_on_change",
         ],
     ),
     (
         "`Current active nodes in cluster are: ",
-        &["tests/tests/cluster/told.rs::leaders_and_active_nodes_are_told_in_order"],
+        &["tests/tests/cluster/told.rs::leaders_and_active_nodes_are_logged_in_order"],
     ),
     (
         "`N stepped down to follower since quorum is not active`",
-        &["tests/tests/cluster/told.rs::a_leader_that_loses_its_majority_says_so"],
+        &["tests/tests/cluster/told.rs::leader_logs_loss_of_quorum"],
     ),
     (
         "`TickIntervalOverride is set",
-        &["tests/tests/cluster/told.rs::a_tick_interval_that_is_overridden_is_told"],
+        &["tests/tests/cluster/told.rs::overridden_tick_interval_is_logged"],
     ),
     (
         "`Raft node stopped channel=Ch`",
-        &["tests/tests/node/log_texts.rs::a_member_that_is_removed_stops_and_follows"],
+        &["tests/tests/node/log_texts.rs::removed_member_halts_and_follows"],
     ),
     (
         "`Suspecting our own eviction from the channel`",
-        &["tests/tests/cluster/told.rs::an_evicted_node_tells_how_it_found_out"],
+        &["tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction"],
     ),
     (
         "`Detected our own eviction from the channel in block",
-        &["tests/tests/cluster/told.rs::an_evicted_node_tells_how_it_found_out"],
+        &["tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction"],
     ),
     (
         "`certificate extracted from TLS connection isn't authorized`",
         &[
-            "tests/tests/cluster/told.rs::an_evicted_node_tells_how_it_found_out",
-            "tests/tests/cluster/refused.rs::callers_without_a_members_certificate_are_refused",
+            "tests/tests/cluster/told.rs::evicted_node_logs_how_it_detected_eviction",
+            "tests/tests/cluster/refused.rs::callers_without_member_certificate_are_rejected",
         ],
     ),
     (
         "`Received msg to 5, my ID is probably wrong",
-        &["tests/tests/node/log_texts.rs::a_member_addressed_by_another_id_halts_and_follows"],
+        &["tests/tests/node/log_texts.rs::member_addressed_by_another_id_halts_and_follows"],
     ),
     (
         "`tls: bad certificate`",
         &[
-            "tests/tests/node/log_texts.rs::a_client_that_refuses_the_certificate_is_told",
-            "orderer/tests/process.rs::a_client_that_refuses_an_expired_certificate_is_told_in_the_log",
+            "tests/tests/node/log_texts.rs::client_rejecting_the_certificate_is_logged",
+            "orderer/tests/process.rs::client_rejecting_an_expired_certificate_is_logged",
         ],
     ),
     (
         "`channel does not exist`",
-        &["tests/tests/node/log_texts.rs::an_envelope_for_no_channel_is_told_with_channel_and_client"],
+        &["tests/tests/node/log_texts.rs::unknown_channel_is_logged_with_channel_and_client"],
     ),
     (
         "`broadcast client identity expired`",
-        &["tests/tests/node/log_texts.rs::an_expired_client_is_told_of_by_both_services"],
+        &["tests/tests/node/log_texts.rs::expired_client_is_logged_by_both_services"],
     ),
     (
         "`Received status:FORBIDDEN from",
-        &["tests/tests/node/log_texts.rs::a_node_that_may_not_pull_says_so"],
+        &["tests/tests/node/log_texts.rs::forbidden_block_pull_is_logged"],
     ),
     (
         "`Received signal: `",
         &[
-            "orderer/tests/process.rs::signals_are_answered_and_the_end_is_clean",
-            "orderer/tests/process.rs::the_report_names_threads_and_where_they_wait_listeners_and_tasks",
+            "orderer/tests/process.rs::signals_are_handled_and_shutdown_is_clean",
+            "orderer/tests/process.rs::report_lists_threads_listeners_and_tasks",
         ],
     ),
     (
         "`ERRO` must **not** appear",
-        &["tests/tests/node/log_texts.rs::a_new_member_joins_without_an_error_in_any_log"],
+        &["tests/tests/node/log_texts.rs::new_member_joins_without_logged_errors"],
     ),
 ];
 
@@ -139,7 +139,7 @@ fn rows() -> Vec<String> {
 }
 
 #[test]
-fn every_row_of_the_table_has_its_test() {
+fn every_table_row_has_a_test() {
     let rows = rows();
     assert!(rows.len() >= 20, "{rows:?}");
     for row in &rows {
@@ -160,15 +160,15 @@ fn every_row_of_the_table_has_its_test() {
     }
 }
 
-/// The line of a log with this text, which must be there by now.
+/// Waits for a log line that contains `text` and returns it.
 fn line(node: &Node, text: &str) -> String {
     node.wait_for(text, TIMEOUT);
     let log = node.log();
     let found = log.lines().find(|line| line.contains(text));
-    found.expect("it was there a moment ago").to_owned()
+    found.expect("the line should still be in the log").to_owned()
 }
 
-/// That level and logger, then the text and the fields at the end of the line.
+/// Asserts that a line has this level and logger, and ends with this text and these fields.
 fn assert_line(node: &Node, level_and_logger: &str, text_and_fields: &str) {
     let line = line(node, text_and_fields);
     assert!(line.contains(level_and_logger), "{line}");
@@ -183,7 +183,7 @@ fn no_errors(members: &[Member]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_is_told_with_the_number_of_chains_and_followers() {
+async fn startup_logs_number_of_chains_and_followers() {
     let mut cluster = Cluster::start(&ClusterSpec::of(1).with_spares(1)).await;
     cluster.launch(&[1]);
     cluster.join_with(1, cluster.genesis()).await;
@@ -213,13 +213,13 @@ async fn a_start_is_told_with_the_number_of_chains_and_followers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_member_joins_without_an_error_in_any_log() {
+async fn new_member_joins_without_logged_errors() {
     let mut cluster = Cluster::start(&ClusterSpec::of(3).with_spares(1)).await;
     let (all, oracle) = ([0, 1, 2, 3], oracle());
     cluster.orders(&[0, 1, 2], &oracle).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    // Before it is a member, and before it has the channel, the others call it in vain.
+    // Calls from the other nodes fail until the new node is a member and has joined the channel.
     cluster.add(leader, 3).await;
     cluster.launch(&[3]);
     let block = cluster.config_block(leader).await;
@@ -248,9 +248,9 @@ async fn a_new_member_joins_without_an_error_in_any_log() {
     cluster.agree(&all, &oracle).await;
 }
 
-/// The leader tells the list again and again; a follower says it once.
+/// The leader sends the list repeatedly, but a follower logs it only once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_of_active_members_that_stays_the_same_is_said_once() {
+async fn unchanged_active_list_is_logged_once() {
     let mut spec = ClusterSpec::of(3);
     // A member that stalls for an election timeout changes the list, or the leader.
     spec.options.election_tick = 30;
@@ -276,7 +276,7 @@ async fn a_list_of_active_members_that_stays_the_same_is_said_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_is_removed_stops_and_follows() {
+async fn removed_member_halts_and_follows() {
     let cluster = Cluster::start(&ClusterSpec::of(4)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
@@ -294,7 +294,7 @@ async fn a_member_that_is_removed_stops_and_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_addressed_by_another_id_halts_and_follows() {
+async fn member_addressed_by_another_id_halts_and_follows() {
     let cluster = Cluster::start(&ClusterSpec::of(3)).await;
     let oracle = oracle();
     cluster.orders(&cluster.all(), &oracle).await;
@@ -308,7 +308,7 @@ async fn a_member_addressed_by_another_id_halts_and_follows() {
     let connection = PeerConnection::open(&cluster, 0, &cluster.members[1].tls_files()).await;
     let mut call = connection.call().await;
     let sent = call.send(peer::consensus("fixture", &message)).await;
-    sent.expect("the node takes messages of a member");
+    sent.expect("the node should accept a member's messages");
     let node = &cluster.members[0].node;
     let text = "Received msg to 5, my ID is probably wrong due to out of date, cowardly halting channel=fixture node=1";
     assert_line(node, "WARN [orderer.consensus.etcdraft]", text);
@@ -320,11 +320,11 @@ async fn a_member_addressed_by_another_id_halts_and_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_refuses_the_certificate_is_told() {
+async fn client_rejecting_the_certificate_is_logged() {
     let cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let other = Cluster::new(&ClusterSpec::of(1));
     let mut target = cluster.target(0);
-    // It knows another authority only.
+    // The client trusts only a different CA.
     target.tls = Some(other.admin_tls_files().client());
     for _ in 0..100 {
         assert!(target.connect().await.is_err());
@@ -337,11 +337,11 @@ async fn a_client_that_refuses_the_certificate_is_told() {
         .log()
         .matches("tls: bad certificate")
         .count();
-    assert!(times < 50, "said {times} times");
+    assert!(times < 50, "logged {times} times");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_envelope_for_no_channel_is_told_with_channel_and_client() {
+async fn unknown_channel_is_logged_with_channel_and_client() {
     let cluster = Cluster::start(&ClusterSpec::of(1)).await;
     let nowhere = protos::ChannelId::parse("nowhere").expect("a name");
     let envelope = || {
@@ -363,11 +363,11 @@ async fn an_envelope_for_no_channel_is_told_with_channel_and_client() {
         assert!(cluster.submit(0, envelope()).await.is_err());
     }
     let times = node.log().matches("channel does not exist").count();
-    assert!((2..90).contains(&times), "said {times} times");
+    assert!((2..90).contains(&times), "logged {times} times");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_client_is_told_of_by_both_services() {
+async fn expired_client_is_logged_by_both_services() {
     let mut network = Network::new(&NetworkSpec {
         has_expired_org: true,
         ..NetworkSpec::default()
@@ -391,13 +391,15 @@ async fn an_expired_client_is_told_of_by_both_services() {
     let told = line(&network.node, "deliver client identity expired ");
     assert!(told.contains("WARN [common.deliver]"), "{told}");
     let (_, ago) = told.split_once("identity expired ").expect("the text");
-    let (seconds, _) = ago.split_once("s before").expect("how long");
+    let (seconds, _) = ago
+        .split_once("s before")
+        .expect("the message should contain a duration");
     assert!(seconds.parse::<f64>().is_ok(), "{told}");
 }
 
-/// A node of other organisations is given the channel's first block.
+/// A node from unrelated organisations joins with the channel's genesis block.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_may_not_pull_says_so() {
+async fn forbidden_block_pull_is_logged() {
     let cluster = Cluster::start(&ClusterSpec::of(1)).await;
     cluster.orders(&[0], &oracle()).await;
     let mut strangers = Cluster::new(&ClusterSpec::of(1));
@@ -406,15 +408,18 @@ async fn a_node_that_may_not_pull_says_so() {
         .admin(0)
         .join(cluster.genesis().encode_to_vec().into())
         .await;
-    joined.expect("whoever administrates the node decides what it follows");
+    joined.expect("the node's administrator should be able to join any channel");
     let node = &strangers.members[0].node;
     let source = &cluster.members[0].addresses().cluster;
     let text =
         format!("Received status:FORBIDDEN from {source}: forbidden pulling the channel channel=fixture");
     assert_line(node, "WARN [orderer.common.cluster.replication]", &text);
     no_errors(&strangers.members);
-    let refused = line(&cluster.members[0].node, "may not read channel 'fixture'");
+    let refused = line(
+        &cluster.members[0].node,
+        "is not authorized to read channel 'fixture'",
+    );
     assert!(refused.contains("WARN [common.deliver]"), "{refused}");
-    // Certificates do not belong into a log line of every try.
+    // Certificates must not be logged on every attempt.
     assert!(!cluster.members[0].node.log().contains("BEGIN CERTIFICATE"));
 }

@@ -1,4 +1,4 @@
-//! `orderer quickstart` as a newcomer runs it: the real binary, in an empty folder.
+//! `orderer quickstart` as a new user runs it: the real binary, in an empty folder.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::TcpStream;
@@ -11,16 +11,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tests::fixture::binaries;
 
-/// Bound on each single step. Machines that run tests are busy.
+/// Timeout for each step, allowing for a busy machine.
 const STEP_TIME_MAX: Duration = Duration::from_mins(5);
-/// How often a condition is looked at.
+/// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What the commands it prints order and read back.
+/// The payload that the printed commands order and read back.
 const HELLO_IN_BASE64: &str = "\"aGVsbG8=\"";
 
 fn quickstart(folder: &Path, arguments: &[&str]) -> Command {
-    // So that the commands it prints name the binary and not cargo.
+    // Build `ordain` first, so that the printed commands name the binary instead of cargo.
     binaries::ordain();
     let mut command = Command::new(binaries::orderer());
     command
@@ -32,11 +32,11 @@ fn quickstart(folder: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// A quickstart that goes on while the test does something. Killed when dropped.
+/// A quickstart running in the background. Killed on drop.
 struct Running {
     child: Child,
     lines: Receiver<String>,
-    /// What came on stdout so far.
+    /// Standard output received so far.
     stdout: String,
 }
 
@@ -46,7 +46,7 @@ impl Running {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("it starts");
+            .expect("the process should start");
         let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let (sender, lines) = channel();
         std::thread::spawn(move || {
@@ -86,13 +86,13 @@ impl Running {
         }
     }
 
-    /// Address and process of its node.
+    /// Returns the address and process ID of the quickstart's node.
     fn node(&mut self) -> (String, Pid) {
         let line = self.wait_for("serves on");
         let words: Vec<_> = line.split([' ', ',']).filter(|word| !word.is_empty()).collect();
         let after = |word: &str| {
             let at = words.iter().position(|other| *other == word);
-            words[at.expect("the word is there") + 1]
+            words[at.expect("the word should be in the line") + 1]
         };
         let id = after("process").parse().ok().and_then(Pid::from_raw);
         (after("on").to_owned(), id.expect("a process id"))
@@ -100,12 +100,14 @@ impl Running {
 
     fn signal(&self, signal: Signal) {
         let id = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        kill_process(id.expect("a process id"), signal).expect("a process of ours can be signalled");
+        kill_process(id.expect("a process id"), signal).expect("the child process should accept signals");
     }
 
     fn wait_for_end(&mut self) -> ExitStatus {
         wait_until("the quickstart has ended", || {
-            self.child.try_wait().expect("a child can be asked")
+            self.child
+                .try_wait()
+                .expect("the child's status should be readable")
         })
     }
 
@@ -120,7 +122,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself; there is nothing to do about a failure here.
+        // The process may have exited already, so errors are ignored.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -132,7 +134,10 @@ fn wait_until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < deadline, "{what}: not within {STEP_TIME_MAX:?}");
+        assert!(
+            Instant::now() < deadline,
+            "timed out after {STEP_TIME_MAX:?} waiting for {what}"
+        );
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -144,7 +149,7 @@ fn wait_until_nobody_listens(address: &str) {
 }
 
 fn folder() -> TempDir {
-    TempDir::with_prefix("ordain-quickstart-").expect("a temporary folder")
+    TempDir::with_prefix("ordain-quickstart-").expect("a temporary folder should be created")
 }
 
 fn text_of(output: &Output) -> String {
@@ -152,7 +157,7 @@ fn text_of(output: &Output) -> String {
     format!("{}{}", text(&output.stdout), text(&output.stderr))
 }
 
-/// The number of blocks that a summary states.
+/// Parses the number of blocks from a summary.
 fn height(text: &str) -> u64 {
     let line = text.lines().find_map(|line| line.trim().strip_prefix("chain "));
     let number = line.and_then(|line| line.trim().strip_suffix(" blocks"));
@@ -161,11 +166,11 @@ fn height(text: &str) -> u64 {
 }
 
 #[test]
-fn a_second_run_goes_on_with_the_chain_of_the_first() {
+fn second_run_continues_the_first_chain() {
     let folder = folder();
     let run = || {
         let command = &mut quickstart(folder.path(), &["--exit", "--dir", "network", "--count", "2000"]);
-        let output = command.output().expect("it runs");
+        let output = command.output().expect("the process should run");
         let text = text_of(&output);
         assert_eq!(output.status.code(), Some(0), "{text}");
         assert!(
@@ -177,7 +182,7 @@ fn a_second_run_goes_on_with_the_chain_of_the_first() {
     };
     let (first, second) = (run(), run());
     assert!(
-        first.contains("made: identities") && second.contains("found, and resumed"),
+        first.contains("created: identities") && second.contains("resuming the existing network"),
         "{second}"
     );
     assert!(
@@ -187,11 +192,13 @@ fn a_second_run_goes_on_with_the_chain_of_the_first() {
 }
 
 fn run_to_end(folder: &TempDir, arguments: &[&str]) -> (Option<i32>, String) {
-    let output = quickstart(folder.path(), arguments).output().expect("it runs");
+    let output = quickstart(folder.path(), arguments)
+        .output()
+        .expect("the process should run");
     (output.status.code(), text_of(&output))
 }
 
-/// What stands before `after` and behind `before`, where both come in this order.
+/// Returns the text between `before` and the following `after`.
 fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     let rest = text.split_once(before).map(|(_, rest)| rest);
     let found = rest
@@ -201,7 +208,7 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
 }
 
 #[test]
-fn three_nodes_have_equal_ledgers_with_every_envelope_once_and_go_on_with_their_chain() {
+fn three_nodes_agree_without_duplicates_and_resume() {
     let folder = folder();
     let run = || {
         let (code, text) = run_to_end(&folder, &["--nodes", "3", "--exit", "--count", "3000"]);
@@ -210,41 +217,41 @@ fn three_nodes_have_equal_ledgers_with_every_envelope_once_and_go_on_with_their_
             "orderer3 serves on",
             "leads; blocks: orderer1",
             "All 3,000 acknowledged envelopes came back exactly once",
-            "All 3,000 envelopes stand exactly once in the ledger of each of the 3 nodes",
+            "All 3,000 envelopes appear exactly once in the ledger of each of the 3 nodes",
         ] {
             assert!(text.contains(part), "no {part:?} in:\n{text}");
         }
         text
     };
     let (first, second) = (run(), run());
-    assert!(second.contains("found, and resumed"), "{second}");
+    assert!(second.contains("resuming the existing network"), "{second}");
     assert!(height(&second) > height(&first), "{first}{second}");
 }
 
 #[test]
-fn a_leader_that_is_killed_in_the_middle_costs_no_envelope() {
+fn killed_leader_loses_no_envelope() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--kill-leader", "--exit"]);
     assert_eq!(code, Some(0), "{text}");
-    let killed = between(&text, "killed    ", ", which led");
+    let killed = between(&text, "killed    ", ", the leader");
     let successor = between(&text, "leader    ", " leads in term");
     assert_ne!(killed, successor, "{text}");
     assert!(
-        text.contains(&format!("back      {killed} serves again")),
+        text.contains(&format!("restarted {killed} is serving again")),
         "{text}"
     );
     assert!(
-        text.contains("All 20,000 envelopes stand exactly once in the ledger of each of the 3 nodes"),
+        text.contains("All 20,000 envelopes appear exactly once in the ledger of each of the 3 nodes"),
         "{text}"
     );
 }
 
 #[test]
-fn a_killed_leader_of_a_bft_channel_is_replaced_within_ten_seconds() {
+fn killed_bft_leader_is_replaced_within_ten_seconds() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--consensus", "bft", "--kill-leader", "--exit"]);
     assert_eq!(code, Some(0), "{text}");
-    let killed = between(&text, "killed    ", ", which led in view");
+    let killed = between(&text, "killed    ", ", the leader in view");
     let successor = between(&text, "leader    ", " leads in view");
     assert_ne!(killed, successor, "{text}");
     let (_, seconds) = between(&text, " leads in view ", " s later")
@@ -252,22 +259,22 @@ fn a_killed_leader_of_a_bft_channel_is_replaced_within_ten_seconds() {
         .expect("a view and a time");
     assert!(seconds.parse::<f64>().expect("seconds") < 10.0, "{text}");
     assert!(
-        text.contains("All 20,000 envelopes stand exactly once in the ledger of each of the 4 nodes"),
+        text.contains("All 20,000 envelopes appear exactly once in the ledger of each of the 4 nodes"),
         "{text}"
     );
 }
 
 #[test]
-fn there_is_no_leader_to_kill_of_one_node() {
+fn kill_leader_is_rejected_for_single_node() {
     let folder = folder();
     let (code, text) = run_to_end(&folder, &["--nodes", "1", "--kill-leader", "--exit"]);
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("nobody is left to lead"), "{text}");
+    assert!(text.contains("another node can take over"), "{text}");
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
 }
 
 #[test]
-fn a_network_of_another_size_is_refused_with_advice() {
+fn different_network_size_is_rejected_with_advice() {
     let folder = folder();
     let network = |nodes| {
         run_to_end(
@@ -285,17 +292,17 @@ fn a_network_of_another_size_is_refused_with_advice() {
 }
 
 #[test]
-fn a_node_that_dies_under_load_is_a_clear_error() {
+fn node_crash_under_load_gives_clear_error() {
     let folder = folder();
     let mut run = Running::start(quickstart(folder.path(), &["--count", "200000"]));
     let (_, node) = run.node();
     run.wait_for("envelopes ordered");
-    kill_process(node, Signal::KILL).expect("the node runs");
+    kill_process(node, Signal::KILL).expect("the node should be running");
     assert_eq!(run.wait_for_end().code(), Some(1));
     let text = run.stderr();
     for part in [
         "orderer1 died: killed",
-        "The end of ordain-quickstart/orderer.log",
+        "Last lines of ordain-quickstart/orderer.log",
         "What next: ",
     ] {
         assert!(text.contains(part), "no {part:?} in:\n{text}");
@@ -303,37 +310,37 @@ fn a_node_that_dies_under_load_is_a_clear_error() {
 }
 
 #[test]
-fn one_of_several_nodes_that_is_killed_starts_again_while_the_others_go_on() {
+fn killed_node_restarts_while_others_continue() {
     let folder = folder();
     let mut run = Running::start(quickstart(folder.path(), &["--nodes", "3", "--count", "0"]));
     let (address, node) = run.node();
     run.wait_for("Serving until Ctrl-C");
-    kill_process(node, Signal::KILL).expect("the node runs");
-    run.wait_for("orderer1 is gone (killed); the others go on; it starts again in 3 s");
-    run.wait_for("orderer1 serves again");
-    TcpStream::connect(address).expect("it serves again");
+    kill_process(node, Signal::KILL).expect("the node should be running");
+    run.wait_for("orderer1 exited (killed); the other nodes continue; restarting it in 3 s");
+    run.wait_for("orderer1 is serving again");
+    TcpStream::connect(address).expect("the node should be serving again");
     run.signal(Signal::INT);
     assert_eq!(run.wait_for_end().code(), Some(0));
 }
 
 #[test]
-fn a_node_that_cannot_run_any_more_is_left_down_with_its_reason() {
+fn unstartable_node_stays_down_with_reason() {
     let folder = folder();
     let mut run = Running::start(quickstart(folder.path(), &["--nodes", "3", "--count", "0"]));
     let (_, node) = run.node();
     run.wait_for("Serving until Ctrl-C");
     let settings = folder.path().join("ordain-quickstart-3/orderer1/orderer.yaml");
-    std::fs::write(settings, "General: {ListenPort: none}\n").expect("it is written");
-    kill_process(node, Signal::KILL).expect("the node runs");
-    run.wait_for("orderer1 is not started again");
-    run.wait_for("The end of ordain-quickstart-3/orderer1/orderer.log");
+    std::fs::write(settings, "General: {ListenPort: none}\n").expect("the file should be writable");
+    kill_process(node, Signal::KILL).expect("the node should be running");
+    run.wait_for("orderer1 will not be restarted");
+    run.wait_for("Last lines of ordain-quickstart-3/orderer1/orderer.log");
     run.wait_for("General.ListenPort");
     run.signal(Signal::INT);
     assert_eq!(run.wait_for_end().code(), Some(0));
 }
 
 #[test]
-fn the_commands_it_prints_work_until_ctrl_c() {
+fn printed_commands_work_until_ctrl_c() {
     let folder = folder();
     let mut run = Running::start(quickstart(folder.path(), &["--count", "500"]));
     let (address, _) = run.node();
@@ -371,17 +378,17 @@ fn a_killed_quickstart_leaves_no_node_behind() {
     wait_until_nobody_listens(&address);
     let output = quickstart(folder.path(), &["--count", "0", "--exit"])
         .output()
-        .expect("it runs");
+        .expect("the process should run");
     assert!(output.status.success(), "{}", text_of(&output));
 }
 
 #[test]
-fn a_folder_of_something_else_is_refused_with_advice() {
+fn unrelated_folder_is_rejected_with_advice() {
     let folder = folder();
     std::fs::write(folder.path().join("letter.txt"), "dear").expect("a file");
     let output = quickstart(folder.path(), &["--dir", ".", "--exit"])
         .output()
-        .expect("it runs");
+        .expect("the process should run");
     let text = text_of(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("is not empty") && text.contains("--dir"), "{text}");

@@ -1,5 +1,5 @@
-//! Settings of real processes: the listener combinations in use, files that change while the node runs, what is private,
-//! and `orderer config check` (`docs/spec/dropin.md` §1, `docs/spec/behaviour.md` §10).
+//! Settings of real processes: common listener combinations, file reloading, secrets and permissions, and
+//! `orderer config check` (`docs/spec/dropin.md` §1, `docs/spec/behaviour.md` §10).
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -21,9 +21,9 @@ use tests::fixture::process::Node;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Certificates are made for ten years, these eleven years ago.
+/// Age of the expired certificates. Certificates are valid for ten years.
 const EXPIRED_BEFORE: Duration = Duration::from_hours(11 * 365 * 24);
-/// Takes handshakes back to when they were valid.
+/// Shifts the handshake clock back into the certificates' validity period.
 const SHIFT: &str = "26280h0m0s";
 const SHIFT_TIME: Duration = Duration::from_hours(3 * 365 * 24);
 
@@ -34,9 +34,9 @@ struct World {
 }
 
 impl World {
-    /// Whose certificates were made so long ago.
+    /// Creates identities whose certificates were issued `age` ago.
     fn aged(age: Duration) -> Self {
-        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder");
+        let folder = TempDir::with_prefix("ordain-").expect("a temporary folder should be created");
         let org = OrgSpec::new(OrgKind::Orderer, "o.example", KeyType::P256)
             .with_node("o1", &["localhost", "127.0.0.1"]);
         let made = crypto::make(&folder.path().join("crypto"), &[org], SystemTime::now() - age);
@@ -56,14 +56,14 @@ impl World {
         self.folder.path().join("not/there/yet")
     }
 
-    /// The node with these settings, in the shape that generators write.
+    /// Creates a node with these settings, in the layout that generators write.
     fn node(&self, listeners: &Listeners) -> Node {
         let yaml = listeners.yaml(self);
         fs::write(self.folder.path().join("orderer.yaml"), yaml).expect("orderer.yaml");
         Node::new(self.folder.path())
     }
 
-    /// A client that trusts the node's authority, and shows the node's own certificate or nothing.
+    /// Returns TLS settings that trust the node's CA and, if `shows` is set, present the node's certificate.
     fn client(&self, shows: bool) -> ClientTls {
         let read = |name: &str| fs::read(self.tls().join(name)).expect("a TLS file");
         let (certificate, key) = (read("server.crt"), read("server.key"));
@@ -80,11 +80,11 @@ impl World {
 struct Combination {
     name: &'static str,
     general_tls: bool,
-    /// A listener for orderers alone.
+    /// Whether there is a separate cluster listener.
     own_cluster: bool,
     admin_tls: bool,
     operations_tls: bool,
-    /// Certificates have expired, and the clocks of handshakes are set back.
+    /// Whether the certificates have expired and the handshake clock is shifted back.
     expired: bool,
 }
 
@@ -134,7 +134,7 @@ struct Listeners {
 fn loopback() -> Address {
     format!("127.0.0.1:{}", ports::free())
         .parse()
-        .expect("an address")
+        .expect("the address should be valid")
 }
 
 impl Listeners {
@@ -244,7 +244,7 @@ ChannelParticipation:
     }
 }
 
-/// Whether whoever listens at `target` answers in HTTP/2.
+/// Whether the server at `address` responds with HTTP/2.
 async fn speaks_http2(address: &Address, tls: Option<ClientTls>) -> bool {
     let target = Target {
         address: address.clone(),
@@ -305,12 +305,15 @@ async fn assert_serves(world: &World, listeners: &Listeners) {
     } else {
         Caller::plain(&listeners.operations)
     };
-    let (status, text) = operations.get("/healthz").await.expect("an answer");
+    let (status, text) = operations
+        .get("/healthz")
+        .await
+        .expect("the request should get a response");
     assert_eq!(status, 200, "{name}: operations: {text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_listener_combination_in_use_starts_and_serves() {
+async fn common_listener_combinations_start_and_serve() {
     for combination in COMBINATIONS {
         let age = if combination.expired {
             EXPIRED_BEFORE
@@ -332,7 +335,7 @@ async fn each_listener_combination_in_use_starts_and_serves() {
         ] {
             let expired = told
                 .lines()
-                .any(|line| line.contains(role) && line.contains(" has expired on "));
+                .any(|line| line.contains(role) && line.contains(" expired on "));
             let is_shown = combination.general_tls || role.contains("enrollment");
             assert_eq!(
                 expired,
@@ -347,7 +350,7 @@ async fn each_listener_combination_in_use_starts_and_serves() {
 }
 
 #[test]
-fn without_a_file_the_places_searched_and_quickstart_are_named_with_exit_code_1() {
+fn missing_settings_file_lists_paths_and_suggests_quickstart() {
     let folder = TempDir::new().expect("a folder");
     let mut node = Node::new(folder.path());
     let status = node.start_in_vain(TIMEOUT);
@@ -362,18 +365,18 @@ fn without_a_file_the_places_searched_and_quickstart_are_named_with_exit_code_1(
     }
 }
 
-/// What `orderer config check` prints for the file in `folder`.
+/// Runs `orderer config check` on the file in `folder`.
 fn config_check(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(binaries::orderer());
     command.args(["config", "check"]).args(arguments);
     command
         .env("FABRIC_CFG_PATH", folder)
         .envs(variables.iter().copied());
-    command.output().expect("it runs")
+    command.output().expect("the process should run")
 }
 
 #[test]
-fn config_check_says_by_its_exit_code_whether_the_node_would_start() {
+fn config_check_exit_code_predicts_startup() {
     let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[0]));
     let _node = world.node(&listeners);
     let folder = world.folder.path();
@@ -387,7 +390,7 @@ fn config_check_says_by_its_exit_code_whether_the_node_would_start() {
         .find(|found| found.trim_start().starts_with(&line))
         .expect("listed");
     assert!(found.trim_end().ends_with("orderer.yaml:3"), "{found}");
-    assert!(!world.data().exists(), "nothing is made");
+    assert!(!world.data().exists(), "nothing should be created");
 
     let variable = ("ORDERER_ADMIN_TLS_CLIENTAUTHREQUIRED", "false");
     let bad = config_check(folder, &["--json"], &[variable]);
@@ -404,7 +407,7 @@ fn config_check_says_by_its_exit_code_whether_the_node_would_start() {
 }
 
 #[test]
-fn expired_certificates_are_told_by_config_check_and_keep_nobody_from_starting() {
+fn config_check_reports_expired_certificates_without_failing() {
     let world = World::aged(EXPIRED_BEFORE);
     let _node = world.node(&Listeners::of(COMBINATIONS[3]));
     let checked = config_check(world.folder.path(), &[], &[]);
@@ -413,16 +416,16 @@ fn expired_certificates_are_told_by_config_check_and_keep_nobody_from_starting()
     assert!(text.contains("warning  The enrollment certificate"), "{text}");
 }
 
-/// Puts another certificate, key and authority in place of the node's.
+/// Replaces the node's certificate, key and CA with those of `other`.
 fn replace(world: &World, other: &World) {
-    // The key comes last: until then the pair does not fit, so the node cannot take over a part of the files.
+    // Copy the key last. Until then the pair does not match, so the node cannot load a partial set of files.
     for name in ["server.crt", "ca.crt", "server.key"] {
         fs::copy(other.tls().join(name), world.tls().join(name)).expect("copied");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_not() {
+async fn valid_certificates_are_reloaded_and_invalid_ones_ignored() {
     let (world, other) = (World::aged(Duration::ZERO), World::aged(Duration::ZERO));
     let listeners = Listeners::of(COMBINATIONS[0]);
     let mut node = world
@@ -430,7 +433,7 @@ async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_no
         .with_variable("ORDERER_GENERAL_CERTRELOADINTERVAL", "50ms");
     node.start();
     let (old, new) = (world.client(true), other.client(true));
-    let old_authority = fs::read(world.tls().join("ca.crt")).expect("an authority");
+    let old_authority = fs::read(world.tls().join("ca.crt")).expect("the CA certificate should be valid");
     for address in [&listeners.general, &listeners.cluster] {
         assert!(speaks_http2(address, Some(old.clone())).await);
         assert!(!speaks_http2(address, Some(new.clone())).await);
@@ -438,13 +441,14 @@ async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_no
     replace(&world, &other);
     let told = |text: &str| node.stderr().contains(text);
     until("the operations listener has the new files", TIMEOUT, || {
-        told("TLS files of the operations listener are read again")
+        told("TLS files for the operations listener were reloaded")
     })
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
     assert!(!speaks_http2(&listeners.general, Some(old.clone())).await);
-    // Other orderers know the node by its key, so there it shows the old certificate, and verifies with the new authority.
-    assert!(told("is used from the next start on"));
+    // Other orderers identify the node by its key, so the cluster listener presents the old certificate but verifies
+    // with the new CA.
+    assert!(told("takes effect on the next start"));
     let read = |name: &str| fs::read(other.tls().join(name)).expect("a TLS file");
     let (certificate, key) = (read("server.crt"), read("server.key"));
     let shown = ClientCertificate {
@@ -460,13 +464,13 @@ async fn certificates_that_change_are_used_without_a_restart_and_bad_ones_are_no
     let junk = "-----BEGIN PRIVATE KEY-----\nbm8ga2V5IGF0IGFsbA==\n-----END PRIVATE KEY-----\n";
     fs::write(world.tls().join("server.key"), junk).expect("written");
     until("the bad key is told", TIMEOUT, || {
-        told("TLS files of the general listener are kept as they were")
+        told("TLS files for the general listener could not be reloaded; the old files remain in use")
     })
     .await;
     assert!(speaks_http2(&listeners.general, Some(new.clone())).await);
     assert!(
         !node.stderr().contains("bm8ga2V5IGF0IGFsbA"),
-        "what is in a key file is not told"
+        "the contents of a key file must not be printed"
     );
 }
 
@@ -478,7 +482,7 @@ fn secret_lines(file: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_secret_is_in_what_a_node_prints_at_its_most_talkative() {
+async fn most_verbose_log_contains_no_secrets() {
     let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[0]));
     let mut node = world
         .node(&listeners)
@@ -487,7 +491,7 @@ async fn no_secret_is_in_what_a_node_prints_at_its_most_talkative() {
     node.start();
     assert_serves(&world, &listeners).await;
     node.reload();
-    node.wait_for("TLS files of the operations listener are read again", TIMEOUT);
+    node.wait_for("TLS files for the operations listener were reloaded", TIMEOUT);
     node.terminate();
     assert!(node.wait_for_end(TIMEOUT).success());
     let printed = node.stderr();
@@ -500,17 +504,19 @@ async fn no_secret_is_in_what_a_node_prints_at_its_most_talkative() {
     secrets.extend(secret_lines(&world.tls().join("server.key")));
     let keystore = fs::read_dir(world.msp().join("keystore")).expect("a folder");
     for key in keystore {
-        secrets.extend(secret_lines(&key.expect("an entry").path()));
+        secrets.extend(secret_lines(
+            &key.expect("the folder entry should be readable").path(),
+        ));
     }
     for secret in secrets {
         assert!(!printed.contains(&secret), "{secret} is printed");
     }
 }
 
-/// Everything below a folder that its group or others can do anything with.
+/// Collects the paths below a folder that grant any permission to group or others.
 fn open_to_others(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("the folder entry should be readable").path();
         let metadata = fs::symlink_metadata(&path).expect("metadata");
         if metadata.permissions().mode() & 0o077 != 0 {
             found.push(path.clone());
@@ -522,7 +528,7 @@ fn open_to_others(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_node_makes_is_for_its_user_alone() {
+async fn created_files_are_private_to_the_user() {
     let mut network = Network::new(&NetworkSpec::default());
     network.node.start();
     network.join().await;
@@ -538,15 +544,12 @@ async fn what_a_node_makes_is_for_its_user_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_private_key_that_others_can_read_is_told_at_the_start() {
+async fn world_readable_private_key_is_reported_at_startup() {
     let (world, listeners) = (World::aged(Duration::ZERO), Listeners::of(COMBINATIONS[1]));
     let key = world.tls().join("server.key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("changed");
     let mut node = world.node(&listeners);
     node.start();
-    let text = format!(
-        "the private key {} can be read by others than its owner",
-        key.display()
-    );
+    let text = format!("the private key {} is readable by other users", key.display());
     assert_eq!(node.stderr().matches(&text).count(), 1);
 }

@@ -1,4 +1,4 @@
-//! The way of envelopes as a collector of OpenTelemetry is told: a real one receives OTLP over HTTP.
+//! Envelope traces, as received by an OpenTelemetry collector over OTLP/HTTP.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,15 +10,15 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Keeps the spans that it is sent.
+/// Stores the spans that it receives.
 #[derive(Clone, Default)]
 struct Collector(Arc<Mutex<Vec<Value>>>);
 
 impl Collector {
-    /// Serves at the address that it answers.
+    /// Starts the collector and returns it with its endpoint.
     async fn start() -> (Self, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let address = listener.local_addr().expect("the address should be valid");
         let collector = Self::default();
         let serving = collector.clone();
         tokio::spawn(async move {
@@ -44,7 +44,7 @@ impl Collector {
                 let spans = scope["spans"].as_array().expect("spans");
                 self.0
                     .lock()
-                    .expect("nothing panics under it")
+                    .expect("the lock should not be poisoned")
                     .extend(spans.iter().cloned());
             }
         }
@@ -56,7 +56,7 @@ impl Collector {
     fn traces(&self) -> Vec<BTreeMap<String, Value>> {
         let mut traces = BTreeMap::<String, BTreeMap<String, Value>>::new();
         let text = |value: &Value| value.as_str().expect("a text").to_owned();
-        for span in &*self.0.lock().expect("nothing panics under it") {
+        for span in &*self.0.lock().expect("the lock should not be poisoned") {
             let trace = traces.entry(text(&span["traceId"])).or_default();
             trace.insert(text(&span["name"]), span.clone());
         }
@@ -109,13 +109,13 @@ fn nanos(span: &Value, field: &str) -> u128 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_is_told_the_way_of_an_envelope_from_broadcast_to_deliver() {
+async fn envelope_is_traced_from_broadcast_to_deliver() {
     let (collector, endpoint) = Collector::start().await;
     let cluster = Cluster::start(&traced(3, &endpoint)).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
     let chain = cluster.agree(&all, &oracle).await;
-    // Each node has ordered one, and delivered all.
+    // Each node has ordered one envelope and delivered all of them.
     let whole = async || {
         let traces = collector.traces();
         let names = ["broadcast", "validate", "order", "consensus", "write", "deliver"];
@@ -148,11 +148,14 @@ async fn a_collector_is_told_the_way_of_an_envelope_from_broadcast_to_deliver() 
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// It takes connections and never answers.
+/// The collector accepts connections and never responds.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_that_hangs_slows_nothing_down() {
+async fn hanging_collector_does_not_slow_ordering() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let endpoint = format!("http://{}/v1/traces", listener.local_addr().expect("an address"));
+    let endpoint = format!(
+        "http://{}/v1/traces",
+        listener.local_addr().expect("the address should be valid")
+    );
     let held = tokio::spawn(async move {
         let mut held = Vec::new();
         while let Ok((stream, _)) = listener.accept().await {
@@ -167,7 +170,7 @@ async fn a_collector_that_hangs_slows_nothing_down() {
         cluster.orders(&[0], &oracle).await;
         assert!(one.elapsed() < Duration::from_secs(2), "{:?}", one.elapsed());
     }
-    let told = "spans are not sent to the collector: http://127.0.0.1:";
+    let told = "spans to the collector: http://127.0.0.1:";
     cluster.members[0].node.wait_for(told, TIMEOUT);
     cluster.members[0].node.terminate();
     let status = cluster.members[0].node.wait_for_end(TIMEOUT);

@@ -1,10 +1,10 @@
-//! The commands of `docs/operating/config.md`, run as they stand there, against the node of a quickstart.
+//! Runs the commands of `docs/operating/config.md` verbatim against a quickstart node.
 
 use tests::fixture::page::{self, Shell};
 
 #[test]
-fn the_commands_of_the_page_change_a_channel_as_it_says() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+fn page_commands_change_a_channel_as_documented() {
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let mut shell = Shell::start(folder.path(), &[]);
     for step in page::read("operating/config.md") {
         shell.step(&step);

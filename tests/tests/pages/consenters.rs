@@ -32,7 +32,7 @@ struct Network {
 impl Network {
     /// Starts the nodes of `ordain network init`, without a channel.
     fn new(count: usize, options: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary folder should be created");
         let nodes: Vec<_> = (0..count)
             .map(|_| format!("127.0.0.1:{}", ports::free()))
             .collect();
@@ -97,7 +97,7 @@ impl Network {
         assert!(self.config().orderer().is_bft());
     }
 
-    /// Options that give node `node` the certificate of node `of`.
+    /// Returns the options that assign the certificate of node `of` to node `node`.
     fn identity(&self, node: usize, msp_id: &str, of: usize) -> String {
         format!("--identity {}={msp_id}:{}", self.nodes[node - 1], certificate(of))
     }
@@ -110,7 +110,10 @@ impl Network {
                 msp_id: "OrdererMSP".to_owned(),
                 certificate: fs::read(folder.join(certificate(of))).expect("a file").into(),
             };
-            (address.parse::<Address>().expect("an address"), enrolment)
+            (
+                address.parse::<Address>().expect("the address should be valid"),
+                enrolment,
+            )
         });
         let edited = move_to_bft(config.config().clone(), &identities.collect::<Vec<_>>());
         let update = compute_update("mychannel", config.config(), &edited.expect("a config"));
@@ -128,14 +131,14 @@ impl Network {
         let block = fs::read(folder.join(block)).expect("the block");
         let joined = async {
             let admin = file.admins().expect("admin listeners").remove(node - 1);
-            admin.join(block.into()).await.expect("the node joins");
+            admin.join(block.into()).await.expect("the node should join");
         };
         tokio::runtime::Runtime::new()
-            .expect("a runtime")
+            .expect("the runtime should start")
             .block_on(joined);
     }
 
-    /// Writes a connection file with one node, as its own organisation would have it.
+    /// Writes a connection file that lists only one node, like the file that the node's own organisation would use.
     fn write_connection_of(&self, node: usize, name: &str) {
         let folder = self.folder.path();
         let mut file = ConnectionFile::read(&folder.join("connection.json")).expect("the connection file");
@@ -180,12 +183,12 @@ fn channel_stuck_with_wrong_identities_returns_to_raft() {
     let by_first_node = "ordain channel update mychannel --envelope swapped.pb -c first.json";
     network.write_swapped_migration([2, 1, 3, 4]);
     let unchecked = format!("ordain broadcast --raw swapped.pb -c first.json {AS_ADMIN}");
-    network.assert_fails(&unchecked, "is in the entry of another consenter");
+    network.assert_fails(&unchecked, "is listed in another consenter's entry");
     network.write_swapped_migration([1, 3, 2, 4]);
     let submit = format!("ordain config submit swapped.pb {AS_ADMIN} --yes");
     network.assert_fails(&submit, "the enrolment certificate of the node at");
     network.run(by_first_node);
-    network.run("until ordain doctor | grep -q '2 of 4 consenters can be reached'; do sleep 0.2; done");
+    network.run("until ordain doctor | grep -q '2 of 4 consenters are reachable'; do sleep 0.2; done");
     network.assert_fails("ordain doctor", "bft.md#wrong-identities");
 
     network.run("BFT_BLOCK=3");
@@ -264,7 +267,7 @@ fn edited_bft_config_is_completed_or_refused_immediately() {
 
     let add = format!("ordain config add-consenter $NODE4 --tls-cert orderer4/tls/server.crt {as_admin}");
     let wrong = format!("{add} --identity OrdererMSP:$(ls $ORDERERS/signcerts/*)");
-    network.assert_fails(&wrong, "another enrolment key than the node");
+    network.assert_fails(&wrong, "a different enrolment key than the node");
     network.run(&format!("{add} --identity OrdererMSP:{}", certificate(4)));
     network.assert_orders_with_bft();
 }
@@ -291,9 +294,9 @@ fn genesis_block_that_cannot_order_is_not_joined() {
         "could never reach a quorum",
     );
 
-    // Other tools can join it, and then the doctor names the cause.
+    // Other tools can join a node with this block, and `ordain doctor` then reports the cause.
     network.join_unchecked(1, "mistyped.block");
-    network.assert_fails("ordain doctor", "does not name an orderer organisation");
+    network.assert_fails("ordain doctor", "does not match any orderer organisation");
 }
 
 #[test]
@@ -306,11 +309,11 @@ fn solo_channel_is_refused_on_a_second_node() {
         "ordain genesis --channel alone --crypto crypto --node orderer1.example.com={first}"
     ));
     let join = "ordain channel join --block alone.block";
-    network.assert_fails(join, "2 nodes are to join it");
+    network.assert_fails(join, "2 nodes would join it");
     network.run(&format!("{join} -c first.json"));
-    network.assert_fails(&format!("{join} -c second.json"), "has it already");
+    network.assert_fails(&format!("{join} -c second.json"), "has already joined it");
     network.join_unchecked(2, "alone.block");
-    network.assert_fails("ordain doctor", "it is a solo channel, but is on 2 nodes");
+    network.assert_fails("ordain doctor", "this solo channel exists on 2 nodes");
 }
 
 #[test]
@@ -327,7 +330,7 @@ fn routine_tasks_need_no_identity_flags() {
     network.assert_prints("ordain channel info --channel third", "BFT member");
     let remove = "ordain config remove-consenter $NODE4 --channel third --yes";
     let printed = network.run(remove);
-    for expected in ["fault tolerance drops", "third orders with 3 consenters"] {
+    for expected in ["fault tolerance drops", "third is running with 3 consenters"] {
         assert!(printed.contains(expected), "{printed}");
     }
 }

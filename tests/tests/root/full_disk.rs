@@ -1,4 +1,4 @@
-//! A disk that is really full: the node's data lies on a small file system of its own.
+//! Full disks, with the node's data on a small dedicated file system.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -19,9 +19,9 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
-const PAUSED: &str = "intake pauses until there is room: disk full while writing";
+const PAUSED: &str = "intake is paused until disk space is available: disk full while writing";
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Acknowledgements that show that ordering goes on.
+/// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
 
 fn mount_small(folder: &Path, size: &str) {
@@ -32,19 +32,19 @@ fn mount_small(folder: &Path, size: &str) {
         .status();
     assert!(
         mounted.expect("mount runs").success(),
-        "cannot mount a tmpfs; is this a container without the right?"
+        "cannot mount a tmpfs; does this container lack mount privileges?"
     );
 }
 
-/// Takes `bytes` of the room.
+/// Consumes `bytes` of disk space.
 fn take(file: &Path, bytes: usize) {
     fs::write(file, vec![0; bytes]).expect("written");
 }
 
 const MB: usize = 1 << 20;
 
-/// Stops below 20 MB, goes on at 30 MB.
-pub(crate) async fn intake_stops_before_the_disk_is_full_and_goes_on_only_with_room_to_spare() {
+/// Intake stops below 20 MB of free space and resumes at 30 MB.
+pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
     let mut network = Network::new(&NetworkSpec {
         variables: &[
             ("ORDERER_GENERAL_DISKGUARD_MINFREE", "20 MB"),
@@ -59,23 +59,25 @@ pub(crate) async fn intake_stops_before_the_disk_is_full_and_goes_on_only_with_r
     orders(&network.connect().await, &network.signer()).await;
     let before = entries(&network.connect().await, &network.signer()).await;
 
-    let free =
-        orderer::server::disk_guard::free_bytes(&network.data_folder()).expect("the file system answers");
+    let free = orderer::server::disk_guard::free_bytes(&network.data_folder())
+        .expect("the free space should be readable");
     let free = usize::try_from(free).expect("64 MB at most");
-    // 25 MB are left then: less than what lets intake go on, and more than what stops it.
+    // This leaves 25 MB, between the stop threshold and the resume threshold.
     take(&fillers[0], free - 25 * MB);
     orders(&network.connect().await, &network.signer()).await;
     take(&fillers[1], 10 * MB);
     network.node.wait_for("intake stops: ", TIMEOUT);
     assert_refused_for_room(&network).await;
     let now = entries(&network.connect().await, &network.signer()).await;
-    assert!(now.is_superset(&before), "blocks are read all the same");
+    assert!(now.is_superset(&before), "blocks should still be readable");
 
     fs::remove_file(&fillers[1]).expect("removed");
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_refused_for_room(&network).await;
     fs::remove_file(&fillers[0]).expect("removed");
-    network.node.wait_for("intake resumes: there is space", TIMEOUT);
+    network
+        .node
+        .wait_for("intake resumed: enough disk space", TIMEOUT);
     orders(&network.connect().await, &network.signer()).await;
     assert!(!network.node.stderr().contains(PAUSED), "no write ever failed");
 }
@@ -92,18 +94,18 @@ async fn assert_refused_for_room(network: &Network) {
             assert_eq!(Status::try_from(status), Ok(Status::ServiceUnavailable));
             assert_says_no_room(&info);
         }
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a rejection, got {other:?}"),
     }
 }
 
 fn assert_says_no_room(info: &str) {
     assert!(
-        info.starts_with("intake is paused: ") && info.contains("less than General.DiskGuard.MinFree, 20 MB"),
+        info.starts_with("intake is paused: ") && info.contains("below General.DiskGuard.MinFree (20 MB)"),
         "{info}"
     );
 }
 
-/// Three members, each with small disks for its blocks and its log, which stop below 20 MB.
+/// Three members, each with small disks for its blocks and its log. Intake stops below 20 MB.
 async fn three_on_small_disks() -> Cluster {
     let mut spec = ClusterSpec::of(3);
     spec.variables = [("MINFREE", "20 MB"), ("INTERVAL", "20ms")]
@@ -121,7 +123,7 @@ async fn three_on_small_disks() -> Cluster {
     cluster
 }
 
-/// They order, and clients send through all three all the time.
+/// Starts the three members with continuous load through all of them.
 async fn three_under_load() -> (Cluster, Arc<Oracle>, Load) {
     let cluster = three_on_small_disks().await;
     let oracle = oracle();
@@ -130,7 +132,7 @@ async fn three_under_load() -> (Cluster, Arc<Oracle>, Load) {
     (cluster, oracle, load)
 }
 
-/// All take part again, have one chain, and it is the one that clients were told of.
+/// Asserts that all members vote again and have the same chain, which matches the clients' acknowledgements.
 async fn all_agree(cluster: &Cluster, oracle: &Oracle, load: Load) {
     let all = cluster.all();
     load.goes_on(GOES_ON).await;
@@ -138,14 +140,14 @@ async fn all_agree(cluster: &Cluster, oracle: &Oracle, load: Load) {
     cluster.assert_converged(&all, oracle).await;
 }
 
-/// The one that is full writes what the others order.
-pub(crate) async fn a_leader_whose_disk_gets_full_is_replaced_and_takes_part_again_when_there_is_room() {
+/// The member that is low on space keeps writing the blocks that the others order.
+pub(crate) async fn leader_low_on_space_is_replaced_and_later_recovers() {
     let (cluster, oracle, load) = three_under_load().await;
     let full = cluster.leader().await;
     let others = [(full + 1) % 3, (full + 2) % 3];
     let folder = cluster.members[full].data_folder();
     let filler = folder.join("filler");
-    let free = orderer::server::disk_guard::free_bytes(&folder).expect("the file system answers");
+    let free = orderer::server::disk_guard::free_bytes(&folder).expect("the free space should be readable");
     take(&filler, usize::try_from(free).expect("64 MB at most") - 15 * MB);
     cluster.members[full].node.wait_for("intake stops: ", TIMEOUT);
     cluster.leader_other_than(full).await;
@@ -157,20 +159,25 @@ pub(crate) async fn a_leader_whose_disk_gets_full_is_replaced_and_takes_part_aga
     oracle.refused(&envelope, &info);
     load.goes_on(GOES_ON).await;
     cluster.orders(&others, &oracle).await;
-    let height = cluster.info(others[0]).await.expect("an answer").height;
+    let height = cluster
+        .info(others[0])
+        .await
+        .expect("the request should get a response")
+        .height;
     cluster.until_height(full, height).await;
 
     fs::remove_file(&filler).expect("removed");
     cluster.members[full]
         .node
-        .wait_for("intake resumes: there is space", TIMEOUT);
+        .wait_for("intake resumed: enough disk space", TIMEOUT);
     all_agree(&cluster, &oracle, load).await;
     let is_paused = |member: &Member| member.node.stderr().contains(PAUSED);
     assert!(!cluster.members.iter().any(is_paused), "no write ever failed");
 }
 
-/// There is no room for a single block or entry of the log: the others need neither.
-pub(crate) async fn a_leader_whose_disks_are_full_all_at_once_holds_up_nobody() {
+/// The leader has no space for even one block or log entry. The other members must not depend on the leader writing
+/// either.
+pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
     let (cluster, oracle, load) = three_under_load().await;
     let full = cluster.leader().await;
     let others = [(full + 1) % 3, (full + 2) % 3];
@@ -186,15 +193,15 @@ pub(crate) async fn a_leader_whose_disks_are_full_all_at_once_holds_up_nobody() 
     all_agree(&cluster, &oracle, load).await;
 }
 
-/// Takes all room there is; gives it back when the file is removed.
+/// Consumes all free space, until the file is removed.
 fn fill(file: &Path) {
     let mut out = File::create(file).expect("a file");
     let block = vec![0; 4096];
     while out.write_all(&block).is_ok() {}
 }
 
-pub(crate) async fn a_full_disk_pauses_intake_which_resumes_by_itself_when_there_is_room() {
-    // Without the guard, which would stop intake before.
+pub(crate) async fn full_disk_pauses_intake_until_space_is_freed() {
+    // Disable the disk guard, which would stop intake earlier.
     let mut network = Network::new(&NetworkSpec {
         variables: &[("ORDERER_GENERAL_DISKGUARD_MINFREE", "0")],
         ..NetworkSpec::default()
@@ -210,7 +217,7 @@ pub(crate) async fn a_full_disk_pauses_intake_which_resumes_by_itself_when_there
 
     fill(&filler);
     assert_paused(&network).await;
-    // Reading goes on, and so does the REST interface.
+    // Deliver and the REST interface keep working.
     assert_eq!(entries(&network.connect().await, &network.signer()).await, before);
     let info = network
         .admin()
@@ -226,20 +233,20 @@ pub(crate) async fn a_full_disk_pauses_intake_which_resumes_by_itself_when_there
     survive_a_kill(&mut network, &filler).await;
 }
 
-/// What is sent while the disk is full is told so, once a first one has found out.
+/// Asserts that submissions are rejected with the reason, once a first submission has hit the full disk.
 async fn assert_paused(network: &Network) {
     let signer = network.signer();
-    let text = "intake is paused: the disk of this node is full";
+    let text = "intake is paused: this node's disk is full";
     let options = BroadcastOptions {
         acknowledge: Some(Acknowledge::Accepted),
         ..BroadcastOptions::default()
     };
-    // Larger than what may be left of the last page.
+    // The envelope is larger than any space left in the file's last page.
     let envelope = || signer.transaction(Bytes::from(vec![0; 20_000])).bytes;
     let told = || network.node.stderr().matches(PAUSED).count();
     let before = told();
     let first = submit_all(&network.connect().await, options, [envelope()]).await;
-    assert_eq!(first.expect("nobody knows yet that the disk is full"), 1);
+    assert_eq!(first.expect("the full disk should not be detected yet"), 1);
     until("the writer finds the disk full", TIMEOUT, || told() > before).await;
     match submit_all(&network.connect().await, options, [envelope()]).await {
         Err(BroadcastError::Refused {
@@ -252,11 +259,12 @@ async fn assert_paused(network: &Network) {
                 (Ok(Status::ServiceUnavailable), text)
             );
         }
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a rejection, got {other:?}"),
     }
 }
 
-/// Killed while its disk is full, and started on it: what was there is read, and ordering goes on with the first room.
+/// Kills and restarts the node on a full disk. Existing blocks must be readable, and ordering must resume as soon as
+/// there is space.
 async fn survive_a_kill(network: &mut Network, filler: &Path) {
     let before = entries(&network.connect().await, &network.signer()).await;
     fill(filler);

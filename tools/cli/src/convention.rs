@@ -17,7 +17,7 @@ use crate::{Failure, output};
 
 const JSON: &str = "json";
 
-/// Each conventional flag, with the other flags and the positional arguments that have its meaning.
+/// Each conventional flag, with the other flags and positional arguments that mean the same thing.
 const SYNONYMS: [(&str, &[&str]); 4] = [
     ("config", &["connection", "settings"]),
     ("channel", &["channelID", "channel_id", "channels"]),
@@ -31,7 +31,7 @@ pub fn command<P: CommandFactory>() -> Command {
         .long(JSON)
         .global(true)
         .action(ArgAction::SetTrue)
-        .help_heading("Options")
+        .help_heading(None)
         .help("Print the result as JSON, and errors as JSON on standard error");
     P::command().arg(json)
 }
@@ -39,7 +39,7 @@ pub fn command<P: CommandFactory>() -> Command {
 /// Parses the arguments of this process and selects the output format.
 ///
 /// # Errors
-/// Returns the exit status after printing help, the version, or a usage error. That of a usage error is `usage_status`.
+/// Returns the exit status after printing help, the version, or a usage error. A usage error returns `usage_status`.
 pub fn parse<P: Parser>(usage_status: u8) -> Result<P, ExitCode> {
     crate::pasted::warn_about_arguments();
     let arguments: Vec<_> = std::env::args_os().collect();
@@ -54,7 +54,7 @@ pub fn parse<P: Parser>(usage_status: u8) -> Result<P, ExitCode> {
             output::set_json(true);
             return usage_failure(&error).with_status(usage_status).report("error");
         }
-        let _ = error.print(); // nowhere left to report to
+        let _ = error.print(); // a failure to print cannot be reported anywhere
         ExitCode::from(if error.use_stderr() { usage_status } else { 0 })
     })
 }
@@ -63,7 +63,7 @@ fn wants_json(matches: &clap::ArgMatches) -> bool {
     matches.get_flag(JSON)
 }
 
-/// For a command line that does not parse.
+/// Detects `--json` in a command line that failed to parse.
 fn mentions_json(arguments: &[OsString]) -> bool {
     let mut flags = arguments.iter().take_while(|argument| *argument != "--");
     flags.any(|flag| flag == "--json")
@@ -77,7 +77,7 @@ fn usage_failure(error: &clap::Error) -> Failure {
     Failure::usage(one_line(cause.trim_start_matches("error: "))).hint(one_line(advice))
 }
 
-/// For tests: the commands of `program` that break the convention, each with the flag that it lacks.
+/// Test helper: returns the commands of `program` that violate the convention, each with its missing flag.
 pub fn violations(mut program: Command) -> Vec<String> {
     program = program.disable_help_subcommand(true);
     program.build();

@@ -1,7 +1,7 @@
-//! Why a command failed, what to do next, and the status to exit with.
+//! Command failures, with a cause, a next step and an exit status.
 //!
-//! `?` turns every error into a [`Failure`]. What users can do about an error depends on the program, which says so in one
-//! function: [`explain_with`].
+//! `?` converts any error into a [`Failure`]. The advice for an error depends on the binary, which registers it with
+//! [`explain_with`].
 
 use std::error::Error;
 use std::fmt::{self, Display};
@@ -16,20 +16,20 @@ const FAILED: u8 = 1;
 pub const USAGE: u8 = 2;
 /// Exit status of a command that has found problems.
 const PROBLEMS: u8 = 3;
-/// What shells show for a program that SIGINT ended.
+/// The exit status that shells report after SIGINT.
 const INTERRUPTED: u8 = 130;
 
-/// Makes a failure with a hint of an error that the program knows. Others speak for themselves.
+/// Converts a known error into a failure with a hint. Returns `None` for errors that need no hint.
 pub type Explain = fn(&(dyn Error + 'static)) -> Option<Failure>;
 
 static EXPLAIN: OnceLock<Explain> = OnceLock::new();
 
-/// Sets how this program explains errors. The first call counts.
+/// Sets the function that explains errors. Only the first call has an effect.
 pub fn explain_with(explain: Explain) {
     let _ = EXPLAIN.set(explain);
 }
 
-/// Why a command failed. An empty message means that everything was said already.
+/// A command failure. An empty message means that the error was already printed.
 #[derive(Debug)]
 pub struct Failure {
     message: String,
@@ -38,7 +38,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Refused or failed: exit status 1.
+    /// Creates a failure with exit status 1, for a command that was refused or failed.
     pub fn new(message: impl Display) -> Self {
         Self {
             message: message.to_string(),
@@ -47,39 +47,39 @@ impl Failure {
         }
     }
 
-    /// The arguments contradict each other, or one is missing: exit status 2.
+    /// Creates a failure with exit status 2, for conflicting or missing arguments.
     pub fn usage(message: impl Display) -> Self {
         Self::new(message).with_status(USAGE)
     }
 
-    /// A signal ended the command before everything was done: exit status 130.
+    /// Creates a failure with exit status 130, for a command that a signal interrupted.
     pub fn interrupted(message: impl Display) -> Self {
         Self::new(message).with_status(INTERRUPTED)
     }
 
-    /// Problems were found and printed: exit status 3.
+    /// Creates a failure with exit status 3, for a command that has found and printed problems.
     pub fn problems_found() -> Self {
         Self::silent().with_status(PROBLEMS)
     }
 
-    /// What went wrong was printed already: exit status 1.
+    /// Creates a failure with exit status 1, for an error that was already printed.
     pub fn silent() -> Self {
         Self::new("")
     }
 
-    /// A file or folder cannot be read or written.
+    /// Creates a failure for a file or folder that cannot be read or written.
     pub fn file(path: &Path, error: &io::Error) -> Self {
-        Self::new(format!("{}: {error}", path.display())).hint("check the path, and who may use it")
+        Self::new(format!("{}: {error}", path.display())).hint("check the path and its permissions")
     }
 
-    /// A file cannot be read.
+    /// Creates a failure for a file that cannot be read.
     pub fn unreadable(path: &Path, error: &io::Error) -> Self {
         let failure = Self::new(format!("cannot read {}: {error}", path.display()));
         match error.kind() {
             io::ErrorKind::NotFound => {
-                failure.hint("check the path; relative ones start from the working folder")
+                failure.hint("check the path; relative paths are resolved from the working directory")
             }
-            io::ErrorKind::PermissionDenied => failure.hint("check who may read it"),
+            io::ErrorKind::PermissionDenied => failure.hint("check the file's permissions"),
             _ => failure,
         }
     }
@@ -89,7 +89,7 @@ impl Failure {
         Self { status, ..self }
     }
 
-    /// Says what to do next.
+    /// Sets the suggested next step.
     #[must_use]
     pub fn hint(self, hint: impl Display) -> Self {
         let hint = Some(hint.to_string());
@@ -103,7 +103,7 @@ impl Failure {
         self
     }
 
-    /// Says this in place of the message.
+    /// Replaces the message.
     #[must_use]
     pub fn with_message(self, message: String) -> Self {
         Self { message, ..self }
@@ -123,7 +123,8 @@ impl Failure {
         self.message.is_empty()
     }
 
-    /// Prints message and hint to standard error: as text that begins with `prefix`, or with `--json` as one object on one line.
+    /// Prints the message and the hint to standard error. The output is text that begins with `prefix`, or a
+    /// single-line JSON object if `--json` is set.
     pub fn report(&self, prefix: &str) -> ExitCode {
         if crate::output::is_json() {
             if !self.is_silent() || self.hint.is_some() {
@@ -143,7 +144,7 @@ impl Failure {
     }
 }
 
-/// The message alone.
+/// Formats only the message, without the hint.
 impl Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_become_failures_as_the_program_explains_them() {
+    fn errors_convert_using_registered_explanation() {
         explain_with(explain);
         let failure = Failure::from(io::Error::other("no disk"));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Completions and man pages, made from the definition that parses the command line; and the rules for help texts.
+//! Generates completions and man pages from the command-line definition, and checks help texts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,8 +9,8 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-/// Replacements in the pages of `clap_mangen`. Words are not broken and lines not justified, since many are commands to copy;
-/// the text after the options gets the usual heading.
+/// Replacements applied to the output of `clap_mangen`. They disable hyphenation and justification, because users copy
+/// commands from the pages, and they give the text after the options the conventional heading.
 const REPLACEMENTS: [(&str, &str); 2] = [
     ("\n.SH NAME\n", "\n.nh\n.ad l\n.SH NAME\n"),
     ("\n.SH EXTRA\n", "\n.SH NOTES\n"),
@@ -24,8 +24,8 @@ pub fn completions(mut program: Command, shell: Shell) -> String {
     String::from_utf8_lossy(&script).into_owned()
 }
 
-/// Writes a page for `program` and each of its commands, such as `ordain-config-fetch.1`, into `folder`, which is created if
-/// necessary. Hidden commands have none.
+/// Writes man pages for `program` and each of its visible commands, such as `ordain-config-fetch.1`, into `folder`.
+/// Creates the folder if necessary.
 pub fn write_pages(program: Command, folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let source = format!(
@@ -52,12 +52,24 @@ fn write_tree(command: &Command, source: &str, folder: &Path) -> io::Result<()> 
     fs::write(folder.join(page.get_filename()), text)
 }
 
-/// For tests: panics unless every command has a description and an example with its full name, and every argument is
-/// explained and has a flag of its own.
+/// Test helper: panics unless every command has a description and an example with its full name, and every argument has
+/// help text and a unique flag.
 pub fn check_help(program: &Command) {
     for command in program.get_subcommands() {
         check_command(command, program.get_name());
     }
+    let mut with_global_flags = program.clone();
+    with_global_flags.build();
+    check_headings(&mut with_global_flags);
+}
+
+fn check_headings(command: &mut Command) {
+    let help = command.render_long_help().to_string();
+    assert!(
+        help.matches("\nOptions:\n").count() <= 1,
+        "repeated heading:\n{help}"
+    );
+    command.get_subcommands_mut().for_each(check_headings);
 }
 
 fn check_command(command: &Command, parent: &str) {
@@ -65,10 +77,13 @@ fn check_command(command: &Command, parent: &str) {
     let help = command.clone().render_long_help().to_string();
     assert!(command.get_about().is_some(), "{name} has no description");
     assert!(help.contains("Example"), "{name} has no example");
-    assert!(help.contains(&name), "{name} is not in its example:\n{help}");
+    assert!(
+        help.contains(&name),
+        "the example for {name} does not use the command:\n{help}"
+    );
     for argument in command.get_arguments() {
         let id = argument.get_id();
-        assert!(argument.get_help().is_some(), "{name}: {id} is not explained");
+        assert!(argument.get_help().is_some(), "{name}: {id} has no help text");
     }
     check_flags(command.clone(), &name);
     for inner in command.get_subcommands() {
@@ -76,7 +91,7 @@ fn check_command(command: &Command, parent: &str) {
     }
 }
 
-/// `clap` itself checks this in debug builds only.
+/// Checks that flags are unique, which `clap` itself does only in debug builds.
 fn check_flags(mut command: Command, name: &str) {
     command.build();
     let mut flags = BTreeSet::new();
@@ -85,7 +100,7 @@ fn check_flags(mut command: Command, name: &str) {
         let long = argument.get_long_and_visible_aliases().unwrap_or_default();
         let short = short.into_iter().map(String::from);
         for flag in short.chain(long.into_iter().map(str::to_owned)) {
-            assert!(!flags.contains(&flag), "{name}: {flag} is two arguments");
+            assert!(!flags.contains(&flag), "{name}: {flag} is used by two arguments");
             flags.insert(flag);
         }
     }
@@ -106,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn each_command_that_is_shown_has_a_page() {
+    fn each_visible_command_has_man_page() {
         let folder = tempfile::tempdir().unwrap();
         let pages = folder.path().join("not/yet");
         write_pages(program(), &pages).unwrap();
@@ -129,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn completions_know_the_flags_of_inner_commands() {
+    fn completions_include_subcommand_flags() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = completions(program(), shell);
             assert!(script.contains("fetch") && script.contains("from"), "{script}");

@@ -1,4 +1,4 @@
-//! Asking before something that cannot be undone.
+//! Confirmation prompts for irreversible actions.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -7,7 +7,7 @@ use crate::Failure;
 /// Asks on the terminal "`question`? \[y/N\]". Any answer but yes is a failure with the message `refused`.
 pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
     eprint!("{question}? [y/N] ");
-    let failed = |error| Failure::new(format!("cannot ask: {error}"));
+    let failed = |error| Failure::new(format!("cannot prompt for confirmation: {error}"));
     io::stderr().flush().map_err(failed)?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).map_err(failed)?;
@@ -17,8 +17,8 @@ pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
     }
 }
 
-/// Before the last copy of data is deleted: prints `notice`, which names the data, and asks as [`confirm`] does unless `yes` is given
-/// or standard input is not a terminal.
+/// Confirms the deletion of the last copy of some data. Prints `notice`, which describes the data, and then prompts
+/// like [`confirm`]. Skips the prompt if `yes` is set or standard input is not a terminal.
 pub fn confirm_loss(yes: bool, notice: &str, question: &str, refused: &str) -> Result<(), Failure> {
     eprintln!("{notice}");
     if yes || !io::stdin().is_terminal() {
@@ -27,11 +27,12 @@ pub fn confirm_loss(yes: bool, notice: &str, question: &str, refused: &str) -> R
     confirm(question, refused)
 }
 
-/// Fails before any work is done if the user will have to [`confirm`] and cannot. `action` completes "cannot ask whether to".
+/// Fails early if the command will need to call [`confirm`] but standard input is not a terminal. `action` completes
+/// the sentence "cannot ask whether to".
 pub fn require_terminal(yes: bool, action: &str, hint: &str) -> Result<(), Failure> {
     if yes || io::stdin().is_terminal() {
         return Ok(());
     }
-    let message = format!("cannot ask whether to {action}: standard input is not a terminal");
+    let message = format!("cannot prompt for confirmation to {action}: standard input is not a terminal");
     Err(Failure::usage(message).hint(hint))
 }

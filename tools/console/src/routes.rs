@@ -28,11 +28,11 @@ use crate::page;
 use crate::refusal::Refusal;
 use crate::view::{block, blocks, changes, cluster, config, envelope, explain, search};
 
-/// Blocks in an answer, unless the request says so.
+/// Default number of blocks per response.
 const COUNT: usize = 50;
-/// Largest config update.
+/// Maximum size of a config update.
 const UPDATE_BYTES_MAX: usize = 10 << 20;
-/// Only files of the page itself, and no code in HTML, whatever a channel's text says.
+/// Allows only the page's own files and no inline scripts, regardless of the channel's content.
 const CONTENT_POLICY: &str =
     "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -80,7 +80,7 @@ pub(crate) fn router(channels: Arc<Channels>, guard: Arc<Guard>) -> Router {
         .with_state(channels)
 }
 
-/// Checks the host, exchanges the token of the link for a cookie, and adds the headers that all answers have.
+/// Checks the host, exchanges the link's token for a cookie, and adds the headers common to all responses.
 async fn check_host(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
     let checked = guard.check_host(request.headers());
     let token = token(&request).map(str::to_owned);
@@ -160,7 +160,7 @@ async fn channel_list(State(channels): State<Arc<Channels>>) -> Json<ChannelList
 
 fn numbers<T>(path: Numbers<T>) -> Result<T, Refusal> {
     let invalid =
-        |error: PathRejection| Refusal::invalid(error.body_text(), "address blocks and envelopes by number");
+        |error: PathRejection| Refusal::invalid(error.body_text(), "specify blocks and envelopes by number");
     path.map(|Path(numbers)| numbers).map_err(invalid)
 }
 
@@ -192,7 +192,7 @@ async fn overview(Extension(app): Channel) -> Answer<Overview> {
         nodes: app.source.addresses(),
         program: cluster::program(&app).await,
         height: live.height,
-        identity: app.source.msp_id(),
+        identity: app.source.msp_id.clone(),
         index: live.index,
         stale: live.is_stale,
     }))
@@ -210,7 +210,7 @@ struct ListParameters {
 
 async fn block_list(Extension(app): Channel, query: Parameters<ListParameters>) -> Answer<blocks::BlockPage> {
     let query = parameters(query)?;
-    // Forms send empty texts for what is not chosen.
+    // Forms send empty strings for unselected filters.
     let chosen = |text: Option<String>| text.filter(|text| !text.is_empty());
     let filter = Filter {
         organization: chosen(query.organization),
@@ -237,12 +237,7 @@ async fn envelope_list(
     query: Parameters<EnvelopeParameters>,
 ) -> Answer<block::EnvelopePage> {
     let (number, query) = (numbers(path)?, parameters(query)?);
-    let block = app
-        .source
-        .block(number)
-        .await?
-        .decode()
-        .map_err(Refusal::unreadable)?;
+    let block = app.source.decoded(number).await?;
     Ok(Json(block::page(&app, &block, query.from)))
 }
 
@@ -268,7 +263,7 @@ async fn envelope_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) ->
     Ok(download(&name, entry))
 }
 
-/// The data of an envelope as signed; the whole entry if it is not an envelope.
+/// Returns the signed data of an envelope, or the whole block entry if the entry is not an envelope.
 async fn payload_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) -> Result<Response, Refusal> {
     let (number, index) = numbers(path)?;
     let (_, entry) = envelope::entry(&app, number, index).await?;
@@ -290,7 +285,7 @@ async fn activity(Extension(app): Channel) -> Answer<blocks::Activity> {
     Ok(Json(blocks::activity(&app).await?))
 }
 
-/// Names have only letters, digits, dots and dashes.
+/// `name` must contain only letters, digits, dots and dashes.
 fn download(name: &str, content: Bytes) -> Response {
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -331,7 +326,7 @@ async fn explain_update(
     update: Result<Bytes, BytesRejection>,
 ) -> Answer<explain::Explanation> {
     let update = update.map_err(|error| {
-        let next = format!("config updates have {} MiB at most", UPDATE_BYTES_MAX >> 20);
+        let next = format!("config updates are limited to {} MiB", UPDATE_BYTES_MAX >> 20);
         Refusal::new(error.status(), error.body_text(), next)
     })?;
     Ok(Json(explain::explain(&app, update).await?))

@@ -7,8 +7,8 @@ use std::ops::RangeInclusive;
 
 use parking_lot::Mutex;
 
-/// Below the range of ephemeral ports. Otherwise a connection to a stopped node could take that node's own port, and
-/// it could not start again.
+/// The port range, which is below the ephemeral ports. Otherwise an outgoing connection could occupy the port of a
+/// stopped node and prevent the node from restarting.
 const RANGE: RangeInclusive<u16> = 18_000..=30_000;
 /// Attempts to find a free port.
 const TRIES_MAX: usize = 1000;
@@ -47,12 +47,12 @@ impl Ports {
 
 /// A free port of 127.0.0.1 that this process has not returned before.
 ///
-/// Another process may take it before it is used; then the node fails to start and reports that.
+/// Another process may bind the port first, in which case the node fails to start and reports the conflict.
 pub fn free() -> io::Result<u16> {
     static TRIED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     for _ in 0..TRIES_MAX {
         let port = rand::random_range(RANGE);
-        // Before the probe, which could keep a node that starts from listening there.
+        // Record the port before probing it, because a repeated probe could block a starting node from binding it.
         if !TRIED.lock().insert(port) {
             continue;
         }
@@ -64,7 +64,7 @@ pub fn free() -> io::Result<u16> {
     Err(io::ErrorKind::AddrInUse.into())
 }
 
-/// Whether `port` of 127.0.0.1 is free. Other errors than a port in use are left for the node to report.
+/// Whether `port` is free on 127.0.0.1. Errors other than "address in use" are left for the node to report.
 pub fn is_free(port: u16) -> bool {
     match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
         Ok(_) => true,

@@ -1,10 +1,10 @@
-//! The project's other programs, which are installed in the same folder.
+//! Locates the project's other binaries, which are installed in the same directory.
 
 use std::path::{Path, PathBuf};
 
 use crate::shell;
 
-/// The program `name` next to this one, or else its bare name, to be found on the PATH.
+/// Returns the path of the binary `name` next to this one, or else the bare name for a PATH lookup.
 pub fn find(name: &str) -> PathBuf {
     sibling(name).unwrap_or_else(|| name.into())
 }
@@ -30,7 +30,8 @@ pub fn command(name: &str) -> String {
     }
 }
 
-/// Whether `cargo run` started this in the workspace. It can build and run the other programs too.
+/// Returns whether this process was started by `cargo run` in the workspace, in which case Cargo can also build and run
+/// the other binaries.
 fn is_run_by_cargo(here: &Path) -> bool {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
     let workspace = package.as_deref().and_then(Path::parent);

@@ -26,11 +26,12 @@ use super::output;
 
 /// Submit data to a channel.
 ///
-/// Each line of standard input becomes one signed envelope, or each file if files are given. The transaction id of each
-/// acknowledged envelope is printed on a line of its own. The command stops at the first refusal and prints the reason.
-/// It never sends an envelope twice to a node.
+/// Each line of standard input, or each file if files are specified, is sent as one signed envelope. The transaction id
+/// of each acknowledged envelope is printed on a separate line. The command stops at the first rejected envelope and
+/// prints the reason. It never sends an envelope to the same node twice.
 ///
-/// On a BFT channel each envelope goes to all nodes of the connection file, and is acknowledged once a quorum has accepted it.
+/// On a BFT channel, each envelope is sent to all nodes in the connection file, and is acknowledged once a quorum has
+/// accepted it.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   echo hello | ordain broadcast -c ordain-quickstart/connection.json
@@ -39,16 +40,16 @@ use super::output;
 pub(super) struct Args {
     /// Files to submit, each as one envelope; without files, the lines of standard input.
     files: Vec<PathBuf>,
-    /// Send the files as they are: signed, serialized envelopes.
+    /// Send the files unchanged; they must be signed, serialized envelopes.
     #[arg(long, requires = "files")]
     raw: bool,
     /// When to acknowledge an envelope [default: the node's setting].
     #[arg(long, value_enum)]
     acknowledge: Option<AcknowledgeArg>,
-    /// How many envelopes may be unanswered.
+    /// Maximum number of in-flight envelopes.
     #[arg(long, value_name = "N", default_value = "128")]
     in_flight: NonZeroUsize,
-    /// How long to wait for another answer while some are missing, such as 10s [default: no limit].
+    /// How long to wait for the next outstanding response, such as 10s [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
     /// Print a JSON object for each acknowledged envelope: index (from 0) and `tx_id`, or file with --raw.
@@ -60,9 +61,9 @@ pub(super) struct Args {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum AcknowledgeArg {
-    /// As soon as the node has accepted it for ordering.
+    /// As soon as the node has accepted the envelope for ordering.
     Accepted,
-    /// When it is in a durable block.
+    /// When the envelope is in a durable block.
     Committed,
 }
 
@@ -98,10 +99,10 @@ impl fmt::Display for EnvelopeName {
     }
 }
 
-/// Unanswered envelopes in the order sent, with the time of sending.
+/// In-flight envelopes in send order, with their send times.
 type PendingEnvelopes = Arc<Mutex<VecDeque<(EnvelopeName, Instant)>>>;
 
-/// How often late answers are checked for.
+/// Interval between checks for overdue responses.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Args {
@@ -130,7 +131,7 @@ impl Args {
             is_reported: false,
         };
         let mut receiving = Box::pin(answers.receive(self.json));
-        // A refusal ends the command even while standard input stays open.
+        // A rejection stops the command even while standard input stays open.
         tokio::select! {
             sent = &mut sending => sent.and(receiving.await),
             received = &mut receiving => received,
@@ -138,8 +139,9 @@ impl Args {
     }
 }
 
-/// Opens a stream to the first reachable node, or on a BFT channel to all. Also returns the name of the other end, and the type of
-/// envelopes: peers end their event streams at a transaction that is not their own, but BFT orders nothing else.
+/// Opens a stream to the first reachable node, or to all nodes on a BFT channel. Also returns the remote name and the
+/// envelope type. The type depends on the channel: peers close their event streams when they read an endorser
+/// transaction that no peer created, but BFT channels order only that type.
 async fn open(
     file: &ConnectionFile,
     options: BroadcastOptions,
@@ -148,7 +150,7 @@ async fn open(
     let client = lenient_client(file)?;
     let opening = client.bft_broadcast(options);
     let kind = match Wait::default()
-        .until("the type of the channel", opening)
+        .until("the channel's consensus type", opening)
         .await??
     {
         Some(stream) if targets.len() > 1 || options.acknowledge == Some(Acknowledge::Committed) => {
@@ -220,12 +222,12 @@ impl Sender {
 struct Receiver {
     answers: BroadcastAnswers,
     pending: PendingEnvelopes,
-    /// Name of the other end, for messages.
+    /// Name of the remote node or quorum, for error messages.
     from: String,
     time_max: Option<Duration>,
-    /// Time of the last answer.
+    /// Time of the last response.
     answered: Instant,
-    /// Whether the user was told that the next one is late.
+    /// Whether the delay of the next response has been reported.
     is_reported: bool,
 }
 
@@ -257,14 +259,14 @@ impl Receiver {
         }
     }
 
-    /// Names what may or may not be ordered, so that it can be looked for.
+    /// Prints the ids of envelopes with an unknown outcome, so that the user can search for them.
     fn name_unanswered(&self) {
         for (name, _) in self.pending.lock().iter() {
             eprintln!("unanswered: {name}");
         }
     }
 
-    /// Reports a late answer, or gives up.
+    /// Reports an overdue response, or fails after the timeout.
     fn check_delay(&mut self) -> Result<(), Failure> {
         let (count, sent) = {
             let pending = self.pending.lock();
@@ -274,16 +276,17 @@ impl Receiver {
         let (from, late) = (&self.from, sent.max(self.answered).elapsed());
         if let Some(time_max) = self.time_max.filter(|time_max| late >= *time_max) {
             self.name_unanswered();
-            let message = format!("no answer from {from} within {time_max:?}; unanswered envelopes: {count}");
+            let message =
+                format!("no response from {from} within {time_max:?}; envelopes in flight: {count}");
             return Err(Failure::new(message).hint(
-                "they may or may not be ordered: look for their ids with ordain find before sending them again; ordain status \
-                 shows whether the nodes are well",
+                "these envelopes may or may not be ordered: search for their ids with ordain find before \
+                 sending them again; ordain status shows whether the nodes are healthy",
             ));
         }
         if late >= NOTICE_DELAY && !self.is_reported {
             eprintln!(
-                "waiting for an answer from {from}; unanswered envelopes: {count}; ordain status shows whether the \
-                 nodes are well"
+                "waiting for a response from {from}; envelopes in flight: {count}; ordain status shows \
+                 whether the nodes are healthy"
             );
             self.is_reported = true;
         }

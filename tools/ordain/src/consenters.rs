@@ -29,17 +29,17 @@ pub(crate) async fn check(
     }
 }
 
-/// The config that `update` leads to. None if there is no valid one, which the node reports with its own reason.
+/// Returns the config that results from `update`, or `None` if it is invalid; the node then reports the reason.
 pub(crate) fn applied(current: &Bundle, update: &UpdateEnvelope) -> Option<Bundle> {
     Bundle::new(current.channel_id().clone(), update.applied_to(current).ok()?).ok()
 }
 
-/// Returns warnings.
+/// Checks the consenters against the MSPs, and returns warnings.
 pub(crate) fn check_against_msps(current: &Bundle, new: &Bundle) -> Result<Vec<String>, Failure> {
     consenters::check_update(current, new, SystemTime::now()).map_err(|error| refusal(&error))
 }
 
-/// Prints warnings. Nodes that cannot be reached are not checked.
+/// Checks the consenters against the running nodes, and prints warnings. Nodes that cannot be reached are not checked.
 pub(crate) async fn check_against_nodes(
     current: &Bundle,
     new: &Bundle,
@@ -93,20 +93,21 @@ pub(crate) async fn ask_admin_listeners(file: &ConnectionFile) -> RunningNodes {
 pub(crate) fn refusal(error: &UpdateError) -> Failure {
     Failure::new(error).hint(match error {
         UpdateError::Host(_) => {
-            "give the address that they will use, or have a certificate issued for it; ordain network add-node does both for a \
-             new node"
+            "specify the address that the other consenters will use, or have a certificate issued for that \
+             address; ordain network add-node does both for a new node"
         }
-        UpdateError::BlockValidation => "make the update again with ordain config diff, which derives the policy",
+        UpdateError::BlockValidation => "recreate the update with ordain config diff, which derives the policy",
         UpdateError::Address { .. } => {
-            "the quorum needs this consenter: correct the address. If it is right, run the command on a host that can reach it"
+            "this consenter is required for a quorum; check its address. If the address is correct, run the \
+             command from a host that can reach the consenter"
         }
         UpdateError::Signer { .. } => {
             "the node's enrolment certificate must be valid in an orderer organisation, and satisfy the policies \
              /Channel/Orderer/Writers and BlockValidation"
         }
         UpdateError::Mismatch(_) => {
-            "check the address and the certificate files. To give a node new keys, put them in place of the old ones and run \
-             ordain config rotate"
+            "check the address and the certificate files. To change a node's keys, replace the key files and \
+             run ordain config rotate"
         }
         _ => {
             "each consenter needs an enrolment certificate (msp/signcerts) and a TLS certificate from the CAs of an orderer \

@@ -8,7 +8,7 @@ use client::ConnectionFile;
 use client::config_update;
 use client::connection::connect_first;
 use client::consenters::RunningNodes;
-use client::doctor::{Diagnosis, Finding, Severity, channel, nodes, policies};
+use client::diagnostics::{Code, Diagnosis, Finding, channel, nodes, policies};
 use client::envelope::EnvelopeSigner;
 use client::participation::BlockChoice;
 use client::status::{ClusterStatus, NodeAccess};
@@ -19,18 +19,18 @@ use protos::ChannelId;
 
 use super::connect::Wait;
 use super::nodes::{Nodes, NodesArgs};
-use super::table::{Color, has_colors};
+use super::table::has_colors;
 use super::{Failure, output};
 
 /// How long a node may take to deliver a config.
-const CONFIG_TIME_MAX: Duration = Duration::from_secs(8);
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Find problems of a cluster, and say what to do about them.
+/// Diagnose a cluster and suggest fixes.
 ///
-/// Checks the nodes from outside, as an operator or a peer sees them: readiness (/readyz), clocks, versions, and for each
-/// channel whether its consenters can be reached, whether their TLS certificates are valid, known to the channel and the
-/// ones in its config, when they expire, whether BFT identities are valid and match the nodes, and whether there is a
-/// quorum. Nothing is changed. Run orderer doctor on a node's own machine to check its files, ports and settings.
+/// Checks the nodes remotely, as an operator or a peer sees them: readiness (/readyz), clocks and versions. For each
+/// channel, checks that the consenters are reachable; that their TLS certificates are valid, trusted, listed in the
+/// config and not about to expire; that BFT identities are valid and match the nodes; and that there is a quorum. The
+/// command is read-only. Run orderer doctor on a node's own machine to check its files, ports and settings.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain doctor -c ordain-quickstart/connection.json
@@ -51,12 +51,12 @@ impl Args {
         let options = self.nodes.file_options();
         let nodes = self.nodes.resolve().await?;
         let diagnosis = Wait::default()
-            .until("the answers of all nodes", examine(&nodes, &options))
+            .until("responses from all nodes", examine(&nodes, &options))
             .await??;
         if self.json {
             output::json(&diagnosis)?;
         } else {
-            output::text(diagnosis.painted(paint))?;
+            output::text(diagnosis.text(has_colors()))?;
         }
         if diagnosis.is_well() {
             Ok(())
@@ -66,16 +66,7 @@ impl Args {
     }
 }
 
-fn paint(severity: Severity, word: &str) -> String {
-    let color = match severity {
-        Severity::Ok => Color::Green,
-        Severity::Warning => Color::Yellow,
-        Severity::Problem => Color::Red,
-    };
-    color.paint(word, has_colors())
-}
-
-/// `options` are the flags that name the connection file, for the advice.
+/// Runs all checks. `options` are the flags that specify the connection file, which are included in the advice.
 async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let status = nodes.status().await;
     // The causes of forks come first, since the nodes report only their effects.
@@ -84,16 +75,17 @@ async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let missing = status.missing_channel.iter();
     findings.extend(missing.map(|name| {
         let place = format!("channel {name}");
-        Finding::problem(place, "it is on no node", nodes.join_command(options))
+        Finding::problem(Code::ChannelMissing, place, "no node has joined the channel")
+            .with_next(nodes.join_command(options))
     }));
     findings.extend(of_configs);
     Ok(Diagnosis { findings })
 }
 
-/// Solo channels on several nodes, and the other findings for each channel, by the newest config of any node.
+/// Reports solo channels that exist on several nodes, and checks each channel using the newest config from any node.
 async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Finding>, Vec<Finding>), Failure> {
-    let nobody = ClientTls::for_authorities([], None).map_err(Failure::new)?;
-    let tls = nodes.tls.as_ref().unwrap_or(&nobody);
+    let anonymous = ClientTls::for_authorities([], None).map_err(Failure::new)?;
+    let tls = nodes.tls.as_ref().unwrap_or(&anonymous);
     let file = nodes.file.as_ref();
     let reachable = nodes
         .access
@@ -107,33 +99,31 @@ async fn of_channels(nodes: &Nodes, status: &ClusterStatus) -> Result<(Vec<Findi
         match newest_config(&name, &nodes, file).await {
             Ok(config) => {
                 solo.extend(of_solo(&config, &nodes));
-                findings.extend(channel::findings_with_keys(&config, tls, SystemTime::now(), &told, &running).await);
+                findings.extend(channel::findings(&config, tls, SystemTime::now(), &told, &running).await);
                 findings.extend(policies::findings(&config));
             }
             Err(reason) => findings.push(Finding::warning(
+                Code::ConfigUnavailable,
                 format!("channel {name}"),
-                format!("its config cannot be fetched, so its consenters were not checked: {reason}"),
-                "give the admin listener of a node that orders the channel (--admin, or admin and admin_tls in the connection \
-                 file), or the identity of somebody who may read it",
+                format!("cannot fetch the channel config, so the consenters were not checked: {reason}"),
             )),
         }
     }
     Ok((solo, findings))
 }
 
-/// A problem if several `nodes` have a solo channel.
+/// Reports a problem if a solo channel exists on several `nodes`.
 fn of_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
     (config.orderer().consensus_type.kind == SOLO && nodes.len() > 1).then(|| {
         let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
         Finding::problem(
+            Code::SoloOnSeveralNodes,
             format!("channel {}", config.channel_id()),
             format!(
-                "it is a solo channel, but is on {} nodes, and each orders a chain of its own: {}",
+                "this solo channel exists on {} nodes, and each orders a separate chain: {}",
                 names.len(),
                 names.join(", ")
             ),
-            "keep it on one node. On the others save its blocks (orderer ledger export) and remove it (ordain channel remove). \
-             For several nodes, run ordain config migrate-to-raft afterwards",
         )
     })
 }
@@ -157,14 +147,15 @@ fn by_channel<'a>(access: &'a [NodeAccess], status: &ClusterStatus) -> BTreeMap<
         .collect()
 }
 
-/// From the admin listener, or else through Deliver: older orderers of Fabric do not serve blocks there.
+/// Fetches the config from the admin listener, or else through Deliver, because older Fabric orderers do not serve
+/// blocks on the admin listener.
 async fn newest_config(
     name: &str,
     nodes: &[&NodeAccess],
     file: Option<&ConnectionFile>,
 ) -> Result<Bundle, String> {
     let channel = ChannelId::parse(name).map_err(|error| error.to_string())?;
-    let mut reason = "no admin listener is known".to_owned();
+    let mut reason = "no admin listener is configured".to_owned();
     for admin in nodes.iter().filter_map(|node| node.admin.as_ref()) {
         match admin.block(&channel, BlockChoice::Config).await {
             Ok(block) => {
@@ -177,8 +168,8 @@ async fn newest_config(
     let Some(file) = file else {
         return Err(reason);
     };
-    let delivered = tokio::time::timeout(CONFIG_TIME_MAX, delivered_config(file, channel)).await;
-    let delivered = delivered.unwrap_or_else(|_| Err(format!("no block within {CONFIG_TIME_MAX:?}")));
+    let delivered = tokio::time::timeout(CONFIG_TIMEOUT, delivered_config(file, channel)).await;
+    let delivered = delivered.unwrap_or_else(|_| Err(format!("no block received within {CONFIG_TIMEOUT:?}")));
     delivered.map_err(|error| format!("{reason}; {error}"))
 }
 

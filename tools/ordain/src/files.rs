@@ -1,36 +1,36 @@
 //! Reads and writes whole files, or standard input and output.
 
-use std::fs::{self, OpenOptions, Permissions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use sdk::atomic_file::AtomicFile;
 use serde_json::json;
 
 use super::{Failure, output};
 
-/// Others cannot read a new file: a message may hold a private key.
+/// New files are private, because a message may contain a private key.
 const NEW_FILE_MODE: u32 = 0o600;
 
-/// Above the JSON of a large block. Also ends an endless stream.
+/// Larger than the JSON of a large block. Also bounds an endless stream.
 const INPUT_BYTES_MAX: u64 = 256 << 20;
 
 const STDOUT: &str = "/dev/stdout";
 
-/// Where a command reads its input; standard input when no file is given.
+/// The input of a command; standard input by default.
 #[derive(Debug, clap::Args)]
 pub(super) struct Input {
-    /// File to read; standard input if not given.
+    /// Input file [default: standard input].
     #[arg(long, value_name = "FILE")]
     input: Option<PathBuf>,
 }
 
-/// Where a command writes its result; standard output when no file is given.
+/// The output of a command; standard output by default.
 #[derive(Debug, clap::Args)]
 pub(super) struct Output {
-    /// File to write, only on success; standard output if not given.
+    /// Output file, written only on success [default: standard output].
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -79,7 +79,7 @@ fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
     let (mut input, mut content) = (input.take(INPUT_BYTES_MAX), Vec::new());
     input.read_to_end(&mut content)?;
     if input.limit() == 0 && input.into_inner().read(&mut [0])? > 0 {
-        let message = format!("it exceeds the limit of {} MiB", INPUT_BYTES_MAX >> 20);
+        let message = format!("input exceeds the limit of {} MiB", INPUT_BYTES_MAX >> 20);
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
     }
     Ok(content)
@@ -87,9 +87,8 @@ fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
 
 /// The text of a file, without the byte-order mark that some editors add.
 pub(super) fn text(content: &[u8]) -> Result<&str, Failure> {
-    let text = std::str::from_utf8(content).map_err(|error| {
-        Failure::new(format!("not text in UTF-8: {error}")).hint("save the file as UTF-8")
-    })?;
+    let text = std::str::from_utf8(content)
+        .map_err(|error| Failure::new(format!("not valid UTF-8: {error}")).hint("save the file as UTF-8"))?;
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
@@ -101,7 +100,7 @@ fn read_stdin() -> Result<Vec<u8>, Failure> {
 /// Replaces the content of `path` atomically. An existing file keeps its mode, a new one gets `new_mode`. Pipes and
 /// other special files are written to directly.
 pub(super) fn replace(path: &Path, content: &[u8], new_mode: u32) -> Result<(), Failure> {
-    // Standard output may be a file with the output of other commands, which must stay.
+    // Standard output may be redirected to a file that holds other commands' output, which must be preserved.
     if path == Path::new(STDOUT) {
         return output::bytes(content);
     }
@@ -124,31 +123,16 @@ fn try_replace(path: &Path, content: &[u8], new_mode: u32) -> io::Result<()> {
     } else {
         path.to_owned()
     };
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}.part", std::process::id()));
-    let part = path.with_file_name(name);
-    // Left by a killed process with the same process id.
-    let _ = fs::remove_file(&part);
-    let renamed = write_new(&part, content, existing, new_mode).and_then(|()| fs::rename(&part, &path));
-    if renamed.is_err() {
-        // The first error is the one to report.
-        let _ = fs::remove_file(&part);
+    let part = AtomicFile::create_output(&path, &format!(".{}.part", std::process::id()), new_mode)?;
+    if let Some(permissions) = existing {
+        part.file().set_permissions(permissions)?;
     }
-    renamed
-}
-
-fn write_new(path: &Path, content: &[u8], permissions: Option<Permissions>, mode: u32) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(mode).open(path)?;
-    if let Some(permissions) = permissions {
-        file.set_permissions(permissions)?;
-    }
-    file.write_all(content)?;
-    file.sync_all()
+    part.write(content)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
@@ -158,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_is_private_and_an_old_one_keeps_its_mode() {
+    fn new_file_is_private_and_existing_mode_is_kept() {
         let folder = tempfile::tempdir().unwrap();
         let (new, old) = (folder.path().join("new"), folder.path().join("old"));
         fs::write(&old, "before").unwrap();
@@ -175,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_stays_and_leads_to_the_new_content() {
+    fn symlink_is_kept_and_target_is_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let (file, link) = (folder.path().join("file"), folder.path().join("link"));
         fs::write(&file, "before").unwrap();
@@ -186,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_ordinary_file_is_written_to() {
+    fn special_files_are_written_directly() {
         replace(Path::new("/dev/null"), b"gone", NEW_FILE_MODE).unwrap();
         assert!(replace(Path::new("/"), b"", NEW_FILE_MODE).is_err());
         assert!(replace(Path::new("no-such-folder/file"), b"", NEW_FILE_MODE).is_err());

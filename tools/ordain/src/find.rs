@@ -1,28 +1,31 @@
 //! `ordain find`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use client::ConnectionFile;
-use client::deliver::{BlockReader, DeliverService};
+use client::deliver::{DeliverError, DeliverService};
+use sdk::blocks::BlockSource;
 use serde::Serialize;
-use transaction_index::{BlockSummary, IdPrefix, Location, Lookup, TransactionIndex, catch_up, open_for};
+use transaction_index::{
+    BlockSummary, FillError, IdPrefix, Location, Lookup, TransactionIndex, catch_up, open_for,
+};
 
-use super::connect::{ReadArgs, Wait, connect, connect_to_read, lenient_client};
+use super::connect::{ReadArgs, Wait, choose, lenient_client};
 use super::{Failure, output};
 
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
-/// Find the block that a transaction is in.
+/// Find the block that contains a transaction.
 ///
-/// A local index of the channel is made from its blocks at the first time, which may take some minutes, and brought up to date later.
-/// It may be deleted. `ordain console` uses the same one. Hashes of blocks are found too.
+/// The first run builds a local index of the channel, which may take several minutes; later runs update it. The index
+/// is safe to delete and is shared with `ordain console`. Block hashes can be searched too.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain find 3f2a9c51b0e84d7766a1f0c2d95e7b3810c4a6de52f79b08c3d1e6f7a8b90124 -c connection.json
   ordain find $TXID -c connection.json --json | jq .block
 
-Exit status: 0 it was found; 1 it is in none of the blocks, or the node refuses.")]
+Exit status: 0 found; 1 not found, or the node refuses.")]
 pub(super) struct Args {
     /// Transaction id or block hash, or a unique prefix of at least 4 digits.
     #[arg(value_name = "TXID")]
@@ -30,7 +33,7 @@ pub(super) struct Args {
     /// Print the result as one JSON object.
     #[arg(long)]
     json: bool,
-    /// Folder for the index [default: ordain in the user's cache].
+    /// Folder for the index [default: ordain in the user's cache folder].
     #[arg(long, value_name = "DIR")]
     cache: Option<PathBuf>,
     #[command(flatten)]
@@ -40,26 +43,21 @@ pub(super) struct Args {
 #[derive(Serialize)]
 struct SearchHit {
     block: u64,
-    /// Index in the block, from 0; none for the hash of a block.
+    /// Zero-based index of the envelope in the block, or `None` if the id is a block hash.
     envelope: Option<u32>,
 }
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (file, service) = self.read.resolve()?;
-        let (targets, signer) = (file.targets()?, file.signer()?);
-        let reached = match service {
-            DeliverService::Orderer => connect_to_read(&targets, &signer).await?,
-            DeliverService::Peer => connect(&targets).await?,
-        };
-        let reader = BlockReader::new(reached.connection, signer, service);
+        let source = BlockSource::new(&file.targets()?, file.signer()?, service);
+        choose(&source).await?;
         let folder = self.cache.unwrap_or_else(transaction_index::default_folder);
-        let index = Arc::new(open_for(&reader, &folder).await?);
-        let place = search(&index, &reader, &self.id).await?;
+        let place = search(&source, &folder, &self.id).await?;
         if service == DeliverService::Orderer {
             let confirmed = confirm(&file, place, &self.id);
             Wait::default()
-                .until("the proof of the block", confirmed)
+                .until("verification of the block", confirmed)
                 .await??;
         }
         let Location { block, envelope } = place;
@@ -73,7 +71,8 @@ impl Args {
     }
 }
 
-/// Checks a hit against the verified block if the channel is of type BFT: the index has the blocks of one node, unverified.
+/// On a BFT channel, checks a search result against the verified block, because the index is built from the unverified
+/// blocks of a single node.
 async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Result<(), Failure> {
     let client = lenient_client(file)?;
     let Some(mut blocks) = client.bft_blocks(place.block).await? else {
@@ -92,31 +91,49 @@ async fn confirm(file: &ConnectionFile, place: Location, id: &IdPrefix) -> Resul
     }
     let block = place.block;
     Err(Failure::new(format!(
-        "a node has shown it in block {block}, but the verified block does not contain it"
+        "a node reported the id in block {block}, but the verified block does not contain it"
     ))
-    .hint("the node is faulty; ask another one with --orderer, and with an empty folder as --cache"))
+    .hint("the node is faulty; select another node with --orderer, and pass an empty folder to --cache"))
+}
+
+/// Updates the index from the first node that delivers all its blocks, and returns it with that node's height.
+async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionIndex>, u64), Failure> {
+    let (bar, mut errors) = (cli::progress::bar(0, BAR), Vec::<Failure>::new());
+    let progress = |next, height| {
+        bar.set_length(height);
+        bar.set_position(next);
+    };
+    for node in source.nodes_from(source.preferred()) {
+        let Ok(reader) = source.reader(node).await else {
+            continue;
+        };
+        let updated = async {
+            let index = Arc::new(open_for(&reader, folder).await?);
+            let height = catch_up(&index, &reader, progress).await?;
+            bar.finish_and_clear();
+            Ok::<_, FillError>((index, height))
+        };
+        match updated.await {
+            Err(error @ (FillError::Silent | FillError::Deliver(DeliverError::Broken { .. }))) => {
+                errors.push(error.into());
+            }
+            outcome => return Ok(outcome?),
+        }
+    }
+    let unreachable = || Failure::new("all nodes have become unreachable").hint("run the command again");
+    Err(errors.into_iter().next().unwrap_or_else(unreachable))
 }
 
 /// Updates the index first: the chain may have been replaced, and a new block may make a prefix ambiguous.
-async fn search(
-    index: &Arc<TransactionIndex>,
-    reader: &BlockReader,
-    id: &IdPrefix,
-) -> Result<Location, Failure> {
-    let bar = cli::progress::bar(0, BAR);
-    let height = catch_up(index, reader, |next, height| {
-        bar.set_length(height);
-        bar.set_position(next);
-    })
-    .await?;
-    bar.finish_and_clear();
+async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Location, Failure> {
+    let (index, height) = update(source, folder).await?;
     match index.find_prefix(id, height)? {
         Lookup::Unique(location) => Ok(location),
         Lookup::Ambiguous => {
-            Err(Failure::new(format!("several ids start with {id}")).hint("give more digits"))
+            Err(Failure::new(format!("several ids start with {id}")).hint("specify a longer prefix"))
         }
         Lookup::Missing => Err(
-            Failure::new(format!("it is in none of the blocks up to {}", height - 1))
+            Failure::new(format!("the id was not found in blocks up to {}", height - 1))
                 .hint("check the id and the channel; a pending transaction may still be committed"),
         ),
     }

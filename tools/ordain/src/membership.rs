@@ -56,7 +56,7 @@ pub(crate) async fn wait_for_change(
         consenters: after.len(),
     };
     match goal.wait(channel, &new_nodes, &old_nodes, time_max).await {
-        Ok(()) if added.is_empty() => eprintln!("{channel} orders with {} consenters", after.len()),
+        Ok(()) if added.is_empty() => eprintln!("{channel} is running with {} consenters", after.len()),
         Ok(()) => eprintln!("{} is an active member of {channel}", added.join(", ")),
         Err(failure) => output::warn(&[format!("{failure}; run ordain doctor to find the cause")]),
     }
@@ -118,11 +118,12 @@ impl Goal {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        let what = format!("the confirmation that the consenters of {channel} are active");
+        let what = format!("the consenters of {channel} to become active");
         Wait::at_most(Some(time_max)).until(what, poll).await
     }
 
-    /// All `added` nodes order, and every node that orders sees them. A `kept` node may lag for reasons of its own.
+    /// Whether all `added` nodes are ordering, and every ordering node sees them as active. A `kept` node may lag for
+    /// unrelated reasons.
     fn is_reached(&self, added: &[ChannelInfo], kept: &[ChannelInfo]) -> bool {
         let ordering: Vec<_> = added
             .iter()

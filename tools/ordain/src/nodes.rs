@@ -16,8 +16,8 @@ use super::{Failure, admin_tls};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct NodesArgs {
-    /// Connection file (JSON) with the addresses of all nodes [default: the file that `ORDAIN_CONNECTION` names, or
-    /// ./connection.json]. With --operations or --admin it provides only the TLS settings.
+    /// Connection file (JSON) with the addresses of all nodes [default: the file specified by `ORDAIN_CONNECTION`, or
+    /// ./connection.json]. With --operations or --admin, only its TLS settings are used.
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
     /// Operations listener of a node; may be repeated.
@@ -32,11 +32,11 @@ pub(super) struct NodesArgs {
 
 /// The nodes, with TLS settings for other listeners.
 pub(super) struct Nodes {
-    /// At least one.
+    /// Never empty.
     pub(super) access: Vec<NodeAccess>,
-    /// For admin listeners.
+    /// TLS settings for admin listeners.
     pub(super) tls: Option<ClientTls>,
-    /// If one was given.
+    /// The connection file, if one was given.
     pub(super) file: Option<ConnectionFile>,
 }
 
@@ -55,8 +55,8 @@ impl Nodes {
         status
     }
 
-    /// The command that joins the nodes to the connection file's channel; empty without one. `options` are the flags
-    /// that name the file.
+    /// Returns the command that joins the nodes to the connection file's channel, or an empty string if there is no
+    /// connection file. `options` are the flags that specify the file.
     pub(super) fn join_command(&self, options: &str) -> String {
         let Some(file) = &self.file else {
             return String::new();
@@ -119,9 +119,9 @@ fn listed(
 ) -> Result<Vec<NodeAccess>, Failure> {
     let count = operations.len().max(admins.len());
     if count == 0 {
-        return Err(Failure::usage("no node is given").hint(
-            "give a connection file with -c, or listeners of nodes with --operations and --admin; the orderer \
-             logs the address of its operations listener",
+        return Err(Failure::usage("no node specified").hint(
+            "specify a connection file with -c, or the nodes' listeners with --operations and --admin; the \
+             orderer logs the address of its operations listener",
         ));
     }
     (0..count)
@@ -160,7 +160,7 @@ fn of_file(file: &ConnectionFile, tls: TlsArgs) -> Result<Nodes, Failure> {
     });
     let access = nodes.collect::<Result<Vec<_>, Failure>>()?;
     if access.is_empty() {
-        return Err(Failure::usage("the connection file names no orderer"));
+        return Err(Failure::usage("the connection file lists no orderers"));
     }
     Ok(Nodes {
         access,

@@ -14,20 +14,20 @@ use sdk::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
 
 /// Version of the file's format. Files of other versions are left alone.
 const VERSION: u32 = 1;
-/// Transactions and blocks that are written at once.
+/// Maximum number of transactions and blocks per write.
 const BATCH_MAX: usize = 50_000;
-/// Longest time until a block is written.
-const BATCH_TIME_MAX: Duration = Duration::from_secs(1);
+/// Maximum delay before a block is written.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without a block after which another node is tried.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Timeout for one block.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 const NOT_FOUND: i32 = Status::NotFound as i32;
 
-/// Why no more blocks were added.
+/// The reason why indexing stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum FillError {
-    /// The node delivers no blocks.
+    /// The node failed to deliver blocks.
     #[error(transparent)]
     Deliver(#[from] DeliverError),
     /// The file cannot be used.
@@ -36,7 +36,8 @@ pub enum FillError {
     /// There was no new block for some time.
     #[error("the node has sent no block for {} s", SILENCE_MAX.as_secs())]
     Silent,
-    /// The index was emptied: the node has another chain, or has deleted the next block. Call again.
+    /// The index was cleared because the node has a different chain or has pruned the next block. Repeat the call to
+    /// rebuild the index.
     #[error("the index is being rebuilt because the node has different blocks")]
     Emptied,
 }
@@ -49,7 +50,8 @@ pub fn default_folder() -> PathBuf {
     cache.unwrap_or_else(std::env::temp_dir).join("ordain")
 }
 
-/// Opens the index of the channel that `reader` reads. Channels of one name and different genesis blocks have different files.
+/// Opens the index of the channel that `reader` reads. Channels with the same name but different genesis blocks use
+/// different files.
 pub async fn open_for(reader: &BlockReader, folder: &Path) -> Result<TransactionIndex, FillError> {
     let genesis = match one(reader, Position::Oldest).await {
         Ok(block) => Some(block),
@@ -72,7 +74,7 @@ async fn one(reader: &BlockReader, position: Position) -> Result<SealedBlock, De
         best_effort: true,
         ..Seek::one(position)
     };
-    reader.one(seek, ANSWER_TIME_MAX).await
+    reader.one(seek, BLOCK_TIMEOUT).await
 }
 
 /// The first block that the node has.
@@ -116,7 +118,8 @@ pub async fn catch_up(
     }
 }
 
-/// The first block to request. Empties the index if its newest block that the node also has differs from the node's.
+/// Returns the first block to request. Clears the index if the index and the node differ at the highest block number
+/// that both have.
 async fn resume_at(index: &Arc<TransactionIndex>, reader: &BlockReader) -> Result<u64, FillError> {
     let Some((_, next)) = range(index).await? else {
         return Ok(first_block(reader).await?);
@@ -124,7 +127,7 @@ async fn resume_at(index: &Arc<TransactionIndex>, reader: &BlockReader) -> Resul
     let mut shared = one(reader, Position::Newest).await?;
     if shared.height().0 > next {
         shared = match one(reader, Position::Number(BlockNumber(next - 1))).await {
-            // Pruned. The link of the next block is still checked.
+            // The block is pruned. The hash link of the next block is still checked.
             Err(DeliverError::Refused { status: NOT_FOUND }) => return Ok(next),
             block => block?,
         };
@@ -192,7 +195,7 @@ pub async fn fill(
     }
 }
 
-/// Empties the index if the node has another chain. Otherwise its own blocks do not link.
+/// Clears the index if the node has a different chain. Otherwise the node's own chain is broken.
 async fn broken_link(index: &Arc<TransactionIndex>, reader: &BlockReader, number: u64) -> FillError {
     let before = Position::Number(BlockNumber(number.saturating_sub(1)));
     let is_known = async {
@@ -224,7 +227,7 @@ async fn blocking<T: Send + 'static>(
     spawn_blocking(work).await.unwrap_or(Err(IndexError::Damaged))
 }
 
-/// Blocks of one transaction of the database.
+/// The blocks written in one database transaction.
 #[derive(Default)]
 struct Batch {
     blocks: Vec<IndexedBlock>,
@@ -246,7 +249,7 @@ impl Batch {
     }
 
     fn is_full(&self) -> bool {
-        self.size >= BATCH_MAX || self.age() >= BATCH_TIME_MAX
+        self.size >= BATCH_MAX || self.age() >= BATCH_TIMEOUT
     }
 
     /// Timeout for the next block.
@@ -254,11 +257,11 @@ impl Batch {
         if self.blocks.is_empty() {
             SILENCE_MAX
         } else {
-            BATCH_TIME_MAX.saturating_sub(self.age())
+            BATCH_TIMEOUT.saturating_sub(self.age())
         }
     }
 
-    /// Writes the blocks, and returns the number of the next one; none if there was nothing to write.
+    /// Writes the blocks and returns the next block number, or `None` if there was nothing to write.
     async fn write(&mut self, index: &Arc<TransactionIndex>) -> Result<Option<u64>, IndexError> {
         let Self { blocks, .. } = std::mem::take(self);
         let Some(last) = blocks.last() else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::connection::Target;
 use client::connection_file::{ConnectionFile, ConnectionFileError};
 use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::doctor::Finding;
+use client::diagnostics::{Code, Finding};
 use client::envelope::EnvelopeSigner;
 use protos::BlockNumber;
 use protos::wire::common::Status;
@@ -18,28 +18,28 @@ use crate::api::v1::GetStatusRequest;
 use crate::config::Config;
 use crate::orderers;
 
-/// How long an orderer may take for each header. It may have to fetch it from an archive.
+/// Timeout for each header. The orderer may have to fetch it from an archive.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Blocks that `doctor` reads at a time. Orderers prune the oldest blocks first, and keep only config blocks among them.
+/// Number of blocks that `doctor` samples. Orderers prune the oldest blocks first, retaining only the config blocks.
 const SAMPLE: u64 = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Availability {
     Complete,
-    /// No orderer that answers has this block.
+    /// No reachable orderer has this block.
     Missing(u64),
-    /// No orderer answers, for this reason.
+    /// No orderer is reachable. Contains the reason.
     Unknown(String),
 }
 
-/// Reads the headers of those blocks of `range` that exist by now, each from any orderer.
+/// Reads the header of each existing block in `range` from any orderer that has it.
 pub(super) async fn check(
     file: &ConnectionFile,
     range: Range<u64>,
 ) -> Result<Availability, ConnectionFileError> {
     let (signer, answers) = (file.signer()?, orderers::heights(file).await?);
     let mut sources = Vec::new();
-    let mut reason = "the connection file lists no orderer".to_owned();
+    let mut reason = "the connection file does not list any orderers".to_owned();
     for (target, (address, answer)) in file.targets()?.into_iter().zip(answers) {
         match answer {
             Ok(height) => sources.push((target, height)),
@@ -85,7 +85,7 @@ async fn read_headers(
     let mut stream = DeliverStream::new(&connection, signer.clone(), seek, Resume::NEVER);
     loop {
         let header = timeout(HEADER_TIMEOUT, stream.next()).await;
-        match header.map_err(|_| format!("timeout at block {next}"))? {
+        match header.map_err(|_| format!("timed out waiting for block {next}"))? {
             Ok(Some(_)) => *next += 1,
             Ok(None) => return Ok(()),
             Err(DeliverError::Refused { status }) if status == Status::NotFound as i32 => return Ok(()),
@@ -94,7 +94,7 @@ async fn read_headers(
     }
 }
 
-/// For `doctor`. An agent, a file or an orderer that fails has a finding of its own.
+/// Returns the findings for `doctor`. Agent, file and orderer failures are reported by other checks.
 pub(super) async fn findings(agent: &AgentArgs, config: &Config) -> Vec<Finding> {
     let status = match agent.open(Duration::ZERO).await.map(AgentClient::new) {
         Ok(mut api) => api.get_status(GetStatusRequest {}).await.ok(),
@@ -115,27 +115,28 @@ pub(super) async fn findings(agent: &AgentArgs, config: &Config) -> Vec<Finding>
     findings
 }
 
-/// `height`: that of the agent, if it runs.
+/// Checks whether the orderers have pruned blocks of one channel. `height` is the agent's height, or `None` if the
+/// agent is not running.
 async fn finding(file: &ConnectionFile, height: Option<u64>) -> Option<Finding> {
     let place = format!("channel {}", file.channel);
     let missing = async |first: u64| match check(file, first..first.saturating_add(SAMPLE)).await {
         Ok(Availability::Missing(number)) => Some(number),
         _ => None,
     };
-    // The block before the next one is needed to verify it.
+    // The agent also needs the preceding block in order to verify the next block.
     if let Some(height) = height
         && let Some(number) = missing(height.saturating_sub(1)).await
     {
         let what =
             format!("the agent cannot continue: it needs block {number}, which the orderers have pruned");
-        let next = "stop it and run ordain-agent state import with a recent snapshot of another member, or list an orderer with all \
-                    blocks in the connection file";
-        return Some(Finding::problem(place, what, next));
+        let next = "stop the agent and run ordain-agent state import with a recent snapshot from another member, or add \
+             an orderer that has all blocks to the connection file";
+        return Some(Finding::problem(Code::BlocksPruned, place, what).with_next(next));
     }
     let number = missing(0).await?;
     let what =
         format!("the orderers have pruned block {number}, so the state cannot be rebuilt from the chain");
-    let next = "run ordain-agent backup more often than the orderers prune: it includes a snapshot. Or list an orderer with all \
-                blocks in the connection file";
-    Some(Finding::warning(place, what, next))
+    let next = "run ordain-agent backup, which includes a snapshot, more often than the orderers prune blocks, or add \
+         an orderer that has all blocks to the connection file";
+    Some(Finding::warning(Code::BlocksPruned, place, what).with_next(next))
 }

@@ -20,13 +20,12 @@ use crate::api::v1::ChannelRequest;
 use crate::config::{ChannelConfig, Config};
 use crate::key_file;
 
-/// The file with a channel's state, in the agent's folder for that channel. The other files there are the agent's own records.
+/// Name of the state file in the agent's folder for a channel. The other files there hold the agent's own records.
 pub(super) const FILE: &str = "state.redb";
-/// Far above the size of the agent's responses with records.
+/// Well above the size of any response that carries records.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-const TRUST: &str =
-    "--trust imports it without verification; its exporter then decides which money this agent sees";
+const TRUST: &str = "--trust imports the snapshot without verification, so the exporter controls the balances that this agent sees";
 
 /// The files of one channel of an agent.
 pub(super) struct ChannelFiles {
@@ -47,26 +46,30 @@ impl ChannelFiles {
         })
     }
 
-    /// The channel that `--channel` names, or the only one.
+    /// Returns the files of the channel named by `--channel`, or of the only channel.
     pub(super) fn chosen(agent: &AgentArgs, config: &Config) -> Result<Self, Failure> {
         let wanted = agent.channel();
         if wanted.is_empty() && config.channels.len() > 1 {
-            return Err(Failure::usage("this agent follows several channels").hint("name one with --channel"));
+            return Err(
+                Failure::usage("this agent follows several channels").hint("select one with --channel")
+            );
         }
         for channel in &config.channels {
             if wanted.is_empty() || channel.name()? == wanted {
                 return Self::new(config, channel);
             }
         }
-        Err(Failure::new(format!("the settings have no channel {wanted}")))
+        Err(Failure::new(format!(
+            "channel {wanted} is not configured in the agent's settings"
+        )))
     }
 
     pub(super) fn tag(&self) -> ChannelTag {
         ChannelTag(*self.genesis.hash())
     }
 
-    /// Writes a snapshot to a new file, and returns its height. None, without a file: the agent has no state yet, or it runs an
-    /// older program.
+    /// Writes a snapshot to a new file and returns its height. Returns `None` and leaves no file if the agent has no
+    /// state yet or runs an older version.
     pub(super) async fn export(
         &self,
         agent: &AgentArgs,
@@ -77,7 +80,7 @@ impl ChannelFiles {
         let writer = Writer::create(file, self.tag(), scope)?;
         let height = self.write(agent, key, writer).await;
         if !matches!(height, Ok(Some(_))) {
-            let _ = fs::remove_file(file); // the first error is the one to report
+            let _ = fs::remove_file(file); // report the original error, not a cleanup error
         }
         height
     }
@@ -131,7 +134,7 @@ impl ChannelFiles {
         rules: &Rules,
         limit: Duration,
     ) -> Result<String, Failure> {
-        eprintln!("waiting for the tickers' hashes; on an idle channel this takes two beats");
+        eprintln!("waiting for the tickers to publish state hashes; on an idle channel this takes two beats");
         let verified = timeout(
             limit,
             import.verify_with(&self.connection, &self.genesis, rules.clone()),
@@ -139,10 +142,10 @@ impl ChannelFiles {
         .await;
         let verified = verified.map_err(|_| {
             Failure::new(format!(
-                "no majority of the tickers has published a state hash within {limit:?}"
+                "timed out after {limit:?} waiting for a majority of the tickers to publish a state hash"
             ))
             .hint(format!(
-                "check that their agents run, or raise --timeout. {TRUST}"
+                "check that the tickers' agents are running, or increase --timeout. {TRUST}"
             ))
         })?;
         match verified {

@@ -8,8 +8,8 @@ use crate::api::v1::{BringSignatureRequest, Escrow, GetEscrowRequest, Voter};
 
 /// Inspect an asset's escrow contract on Ethereum.
 ///
-/// The contract pays out redemptions that two thirds of the voters have signed. When the voters change, the former voters sign the new
-/// voter list, and agents submit it to the contract.
+/// The contract pays out redemptions that two thirds of the voters have signed. When the voter set changes, the
+/// previous voters sign the new voter list, and agents submit it to the contract.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent escrow show
@@ -21,9 +21,9 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Show the contract of an asset, and who has to sign the newest list of voters.
+    /// Show an asset's contract, and which voters still have to sign the latest voter list.
     ///
-    /// Without an asset it prints the channel's tag, which a new contract has to be given.
+    /// Without an asset, print the channel tag, which is needed to deploy a new contract.
     #[command(after_long_help = "Examples:
   ordain-agent escrow show
   ordain-agent escrow show eth
@@ -35,17 +35,18 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Submit a former voter's signature on the new voter list, if its organisation has left the channel.
+    /// Submit a signature on the new voter list for a former voter whose organisation has left the channel.
     ///
-    /// The voter signs the hash that `escrow show` prints with its release key, without a prefix.
+    /// The voter uses its release key to sign the hash that `escrow show` prints. The hash is signed without a message
+    /// prefix.
     #[command(after_long_help = "Example:
   ordain-agent escrow sign eth 2 \"$(cast wallet sign --no-hash --private-key \"$(cat release.key)\" 0xHASH)\"")]
     Sign {
         /// Name of the asset.
         asset: String,
-        /// Number of the list.
+        /// Number of the voter list.
         list: u64,
-        /// 0x and 130 hexadecimal digits.
+        /// Signature: 0x followed by 130 hexadecimal digits.
         signature: String,
     },
 }
@@ -77,13 +78,13 @@ impl Args {
                     signature: parse_signature(&signature)?.into(),
                 };
                 api.bring_signature(request).await?;
-                output::result("the channel has the signature", &result)
+                output::result("the signature is recorded on the channel", &result)
             }
         }
     }
 }
 
-/// Whether the other voters have two thirds of the power that signs for contracts on other chains.
+/// Returns whether the remaining voters hold two thirds of the signing power for contracts on other chains.
 pub(super) fn is_payable_without(voters: &[Voter], leaving: &[String]) -> bool {
     let signing = || {
         voters
@@ -99,7 +100,8 @@ pub(super) fn is_payable_without(voters: &[Voter], leaving: &[String]) -> bool {
 fn parse_signature(text: &str) -> Result<Vec<u8>, Failure> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     let signature = hex::decode(digits).ok().filter(|bytes| bytes.len() == 65);
-    signature.ok_or_else(|| Failure::usage("a signature has 0x and 130 hexadecimal digits"))
+    signature
+        .ok_or_else(|| Failure::usage("invalid signature: expected 0x followed by 130 hexadecimal digits"))
 }
 
 fn hex_of(bytes: &[u8]) -> String {
@@ -125,7 +127,7 @@ fn text(escrow: &Escrow) -> String {
         return format!("{}\n", hex_of(&escrow.channel_tag));
     }
     let channel = match &escrow.channel_tag[..] {
-        [] => "none (it is older than version 2 of the rules)".to_owned(),
+        [] => "none (the contract predates rules version 2)".to_owned(),
         tag => hex_of(tag),
     };
     let mut lines = vec![
@@ -137,12 +139,12 @@ fn text(escrow: &Escrow) -> String {
         format!("channel   {channel}"),
     ];
     if escrow.lists.is_empty() {
-        lines.push("voters    it knows the newest ones, or agents can tell it".to_owned());
+        lines.push("voters    up to date, or the latest list is ready for agents to submit".to_owned());
     }
     for list in &escrow.lists {
         let missing = list.missing.join(", ");
         lines.push(format!(
-            "voters    list {} waits for signatures of {missing}",
+            "voters    list {} needs signatures from {missing}",
             list.number
         ));
         lines.push(format!("          each signs {}", hex_of(&list.digest)));
@@ -157,7 +159,7 @@ mod tests {
     use crate::api::v1::VoterList;
 
     #[test]
-    fn who_has_to_sign_what_is_shown() {
+    fn missing_signers_and_hash_are_shown() {
         let escrow = Escrow {
             channel_tag: vec![1; 32].into(),
             chain_id: 5,
@@ -171,7 +173,7 @@ mod tests {
         };
         let shown = text(&escrow);
         assert!(
-            shown.contains("list 2 waits for signatures of north, south"),
+            shown.contains("list 2 needs signatures from north, south"),
             "{shown}"
         );
         assert!(shown.contains(&"09".repeat(32)), "{shown}");
@@ -179,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_signature_is_refused() {
+    fn malformed_signature_is_rejected() {
         assert_eq!(
             parse_signature(&format!("0x{}", "ab".repeat(65))).unwrap(),
             [0xab; 65]

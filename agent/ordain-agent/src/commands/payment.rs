@@ -15,10 +15,10 @@ use crate::api::v1::{
     RequestPaymentRequest, SubChannel,
 };
 
-/// Pay another member within a payment channel, in milliseconds and without a block.
+/// Pay another member through a payment channel. Payments complete in milliseconds, without waiting for a block.
 ///
-/// Both put money into a payment channel, and then pay each other as often as they like. The ordering channel sees only how it
-/// begins and ends. A payment channel is named by its partner, or by its id or the beginning of that.
+/// Both parties deposit funds into a payment channel and can then pay each other any number of times. The ordering
+/// channel records only its opening and closing. Refer to a payment channel by partner, id or id prefix.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment open south eur --own 10000 --theirs 10000
@@ -60,43 +60,44 @@ enum Action {
     Request {
         /// Name of the asset.
         asset: String,
-        /// How much, in the asset's unit.
+        /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
     },
     Sub(sub::Args),
-    /// Close a payment channel cooperatively. Both parties are paid out immediately.
+    /// Close a payment channel cooperatively. Both parties receive their funds immediately.
     #[command(after_long_help = "Example:
   ordain-agent payment finish south")]
     Finish {
-        /// The payment channel: partner, id, or the beginning of the id.
+        /// Payment channel: partner, id or id prefix.
         with: String,
         #[command(flatten)]
         limit: Limit,
     },
-    /// Close a payment channel unilaterally, if the partner does not respond. The payout follows after the dispute window.
+    /// Close a payment channel unilaterally when the partner does not respond. Funds are paid out after the dispute
+    /// window.
     #[command(after_long_help = "Example:
   ordain-agent payment close south")]
     Close {
-        /// The payment channel: partner, id, or the beginning of the id.
+        /// Payment channel: partner, id or id prefix.
         with: String,
-        /// Close it with the state of a backup, where partner and guards are gone for good. What was paid to this agent since the
-        /// backup is lost.
+        /// Close with the state from a backup, if the partner and the guards are permanently unavailable. Payments
+        /// received since the backup are lost.
         #[arg(long)]
         from_backup: bool,
         #[command(flatten)]
         limit: Limit,
     },
-    /// Show the payment channels and their sub-channels, and how their money is divided.
+    /// List the payment channels and their sub-channels, with their balances.
     #[command(after_long_help = "Examples:
   ordain-agent payment list
   ordain-agent payment list --json | jq '.payment_channels[].balances'")]
     List {
-        /// Print a JSON object, also with the newest payments that have come.
+        /// Print a JSON object, including the most recently received payments.
         #[arg(long)]
         json: bool,
     },
-    /// Print payments to this agent as they come, a JSON object each, until Ctrl-C.
+    /// Print incoming payments as they arrive, one JSON object each, until Ctrl-C.
     #[command(after_long_help = "Example:
   ordain-agent payment watch | jq -r .amount")]
     Watch,
@@ -132,9 +133,9 @@ impl Args {
                     window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
                 };
                 let opening = api.open_payment_channel(request);
-                let becomes = "the agent goes on: the payment channel opens if the partner signs within 30 s and the ordering channel \
-                               takes it; ordain-agent payment list shows it";
-                let answer = waiting.work(opening, becomes).await?;
+                let outcome_hint = "the agent will keep trying, and the payment channel will open if the partner signs within \
+                     30 s and the ordering channel accepts it; check the result with ordain-agent payment list";
+                let answer = waiting.work(opening, outcome_hint).await?;
                 Receipts::read(&answer).print_id(&answer.get_ref().id)
             }
             Action::Send(args) => args.run(&mut api, channel).await,
@@ -157,7 +158,7 @@ impl Args {
                 let subject = Subject::Channel(found.id.clone());
                 let mut waiting = CommandWaiter::new(&api, &channel, subject, limit);
                 waiting
-                    .until_possible("the payment channel is not finished")
+                    .until_possible("the payment channel was not closed")
                     .await?;
                 let id = found.id;
                 let request = PaymentChannelRequest {
@@ -166,10 +167,11 @@ impl Args {
                     ..PaymentChannelRequest::default()
                 };
                 let finishing = api.finish_payment_channel(request);
-                let becomes = "if the partner has been asked, both are paid out as soon as it agrees; ordain-agent payment list shows \
-                               whether it is closing, and ordain-agent payment close ends it without the partner";
-                let response = waiting.work(finishing, becomes).await?;
-                Receipts::read(&response).print("finished; both parts are paid out", json!({"id": id}))
+                let outcome_hint = "if the request reached the partner, both parties will be paid as soon as the partner \
+                     agrees; run ordain-agent payment list to check whether the channel is closing, or close it \
+                     unilaterally with ordain-agent payment close";
+                let response = waiting.work(finishing, outcome_hint).await?;
+                Receipts::read(&response).print("finished; both parties are paid out", json!({"id": id}))
             }
             Action::Close {
                 with,
@@ -184,9 +186,9 @@ impl Args {
                     from_backup,
                 };
                 let closing = api.close_payment_channel(request);
-                let becomes =
-                    "the agent goes on: the payment channel is closed as soon as an orderer takes that";
-                let response = waiting.work(closing, becomes).await?;
+                let outcome_hint = "the agent will keep trying, and the payment channel will close as soon as an orderer \
+                     accepts the request";
+                let response = waiting.work(closing, outcome_hint).await?;
                 contracts::print_closed(&mut api, &channel, &id, &Receipts::read(&response)).await
             }
             Action::List { json } => print_list(&mut api, &channel, json).await,
@@ -216,14 +218,14 @@ async fn print_list(api: &mut Agent, channel: &str, json: bool) -> Result<(), Fa
             output::line(describe_sub(found, sub))?;
         }
         for pending in &found.pending {
-            output::line(format!("under way: {}", describe(found, pending)))?;
+            output::line(format!("in flight: {}", describe(found, pending)))?;
         }
     }
     open.iter()
         .try_for_each(|order| output::line(orders::describe(order)))
 }
 
-/// A sub-channel of `channel`, for people. The table leaves its money out.
+/// Returns a human-readable line for a sub-channel of `channel`. The table omits sub-channel balances.
 fn describe_sub(channel: &PaymentChannel, sub: &SubChannel) -> String {
     let balances = sub.balances.iter();
     let balances =
@@ -299,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sub_channel_is_told_with_its_partner_and_its_money() {
+    fn sub_channel_line_shows_partner_and_balances() {
         let channel = PaymentChannel {
             partner_name: "shop".to_owned(),
             ..PaymentChannel::default()

@@ -40,7 +40,7 @@ impl fmt::Display for Transaction {
     }
 }
 
-/// The receipts of a response. Empty for a payment within a payment channel, and from an older agent.
+/// The receipts in a response. Empty for off-chain payments and for older agents.
 #[derive(Default)]
 pub(super) struct Receipts(Vec<Transaction>);
 
@@ -61,7 +61,8 @@ impl Receipts {
         output::result(lines.join("\n"), &self.add_to(result))
     }
 
-    /// For commands whose text output is only an id, which scripts capture: the transactions go to standard error.
+    /// Prints the id to standard output and the transactions to standard error, so that scripts can capture the id
+    /// alone.
     pub(super) fn print_id(&self, id: &str) -> Result<(), Failure> {
         if !output::is_json() {
             self.0.iter().for_each(|transaction| eprintln!("{transaction}"));

@@ -8,10 +8,9 @@ use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment_channels};
 use crate::api::v1::{OpenSubChannelRequest, PaymentChannel, SubChannelRequest};
 
-const BECOMES: &str =
-    "it will still happen, as soon as that is possible; ordain-agent payment list shows the sub-channels";
+const OUTCOME_HINT: &str = "the operation will still complete as soon as possible; run ordain-agent payment list to see the sub-channels";
 
-/// Move part of a payment channel's balance into a sub-channel, whose payments do not block others.
+/// Move part of a payment channel's balance into a sub-channel, whose payments do not block other payments.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   SUB=$(ordain-agent payment sub open south eur --own 1000)
@@ -28,14 +27,14 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent payment sub open south eur --own 1000 --theirs 500")]
     Open {
-        /// The payment channel: partner, id, or the beginning of the id.
+        /// Payment channel: partner, id or id prefix.
         with: String,
         /// Name of the asset.
         asset: String,
-        /// How much of this agent's part.
+        /// Amount to take from this agent's balance.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         own: u64,
-        /// How much of the partner's part.
+        /// Amount to take from the partner's balance.
         #[arg(long, value_name = "AMOUNT", default_value_t = 0, value_parser = arguments::amount)]
         theirs: u64,
         #[command(flatten)]
@@ -45,9 +44,9 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain-agent payment sub settle south 4f09")]
     Settle {
-        /// The payment channel: partner, id, or the beginning of the id.
+        /// Payment channel: partner, id or id prefix.
         with: String,
-        /// The sub-channel: its id, or the beginning of that. `payment list` shows it.
+        /// Id or id prefix of the sub-channel, as shown by `payment list`.
         sub: String,
         #[command(flatten)]
         limit: Limit,
@@ -66,7 +65,7 @@ impl Args {
             } => {
                 let id = payment_channels::find(api, &channel, &with).await?.id;
                 let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(id.clone()), limit);
-                waiting.until_possible("the sub-channel is not opened").await?;
+                waiting.until_possible("the sub-channel was not opened").await?;
                 let request = OpenSubChannelRequest {
                     channel,
                     id,
@@ -75,14 +74,14 @@ impl Args {
                     theirs,
                 };
                 let opening = api.open_sub_channel(request);
-                let opened = waiting.work(opening, BECOMES).await?;
+                let opened = waiting.work(opening, OUTCOME_HINT).await?;
                 Receipts::default().print_id(&opened.into_inner().sub)
             }
             Action::Settle { with, sub, limit } => {
                 let found = payment_channels::find(api, &channel, &with).await?;
                 let mut waiting =
                     CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), limit);
-                waiting.until_possible("the sub-channel is not settled").await?;
+                waiting.until_possible("the sub-channel was not settled").await?;
                 let request = SubChannelRequest {
                     channel,
                     sub: choose(&found, &sub)?,
@@ -90,7 +89,7 @@ impl Args {
                 };
                 let settled = json!({"id": request.sub});
                 let settling = api.settle_sub_channel(request);
-                waiting.work(settling, BECOMES).await?;
+                waiting.work(settling, OUTCOME_HINT).await?;
                 Receipts::default().print("settled", settled)
             }
         }
@@ -103,10 +102,10 @@ pub(super) fn choose(channel: &PaymentChannel, name: &str) -> Result<String, Fai
     let mut found = ids.filter(|id| id.starts_with(name));
     match (found.next(), found.next()) {
         (Some(only), None) => Ok(only.clone()),
-        (None, _) => Err(Failure::new(format!("there is no sub-channel {name}"))
-            .hint("ordain-agent payment list shows the sub-channels")),
+        (None, _) => Err(Failure::new(format!("no sub-channel matches {name}"))
+            .hint("run ordain-agent payment list to see the sub-channels")),
         _ => Err(Failure::new(format!(
-            "{name} can be several sub-channels; give more of the id"
+            "{name} matches several sub-channels; specify a longer id prefix"
         ))),
     }
 }
@@ -117,7 +116,7 @@ mod tests {
     use crate::api::v1::SubChannel;
 
     #[test]
-    fn a_sub_channel_is_found_by_the_beginning_of_its_id() {
+    fn sub_channel_is_found_by_id_prefix() {
         let sub = |id: &str| SubChannel {
             id: id.to_owned(),
             ..SubChannel::default()

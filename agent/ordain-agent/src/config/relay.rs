@@ -1,4 +1,4 @@
-//! The section `Relay`: metered services that this member sells, and its gateway to those of others.
+//! The `Relay` section: metered services that this member sells, and its gateway to other members' services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -20,40 +20,40 @@ pub(crate) const DIFFICULTY_METADATA: &str = "ordain-difficulty";
 /// Settings of metered services on a channel.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RelayConfig {
-    /// For applications of other members.
+    /// Listener for other members' applications.
     pub(crate) listener: ListenerSettings,
     /// Services that this member sells, by name.
     pub(crate) services: BTreeMap<String, BackEndSettings>,
-    /// Services that have a lowest price, with the asset that the price names.
+    /// Services that have a minimum price, with the asset of that price.
     pub(crate) price_assets: BTreeMap<String, Option<String>>,
-    /// PEM files with authorities of the servers behind these services, in addition to the system's.
+    /// PEM files with CA certificates for the services' back ends, in addition to the system roots.
     pub(crate) root_cas: Vec<PathBuf>,
     /// The gateway that starts with the agent.
     pub(crate) gateway: Option<GatewayConfig>,
-    /// PEM files with authorities of suppliers, in addition to the system's. For all gateways.
+    /// PEM files with CA certificates for suppliers, in addition to the system roots. Applies to all gateways.
     pub(crate) supplier_root_cas: Vec<PathBuf>,
-    /// Whether suppliers may be on this machine. For all gateways.
+    /// Whether suppliers may have loopback addresses. Applies to all gateways.
     pub(crate) calls_loopback: bool,
-    /// Names of gateways, and of web pages that may use them.
+    /// Host names of the gateways, and of web pages that may use them.
     pub(crate) hosts: Vec<String>,
-    /// Claims above this amount are always challenged. For all gateways.
+    /// Claims above this amount are always challenged. Applies to all gateways.
     pub(crate) challenge_above: Option<Amount>,
-    /// Accounts that may challenge claims in this member's sessions. For all gateways.
+    /// Accounts that may challenge claims in this member's sessions. Applies to all gateways.
     pub(crate) challengers: BTreeSet<Account>,
     /// Accounts in whose sessions this agent challenges claims.
     pub(crate) challenge_for: BTreeSet<Account>,
-    /// The highest mining difficulty that gateways accept. 1: every request counts.
+    /// Maximum mining difficulty that gateways accept. At 1, every request counts.
     pub(crate) highest_difficulty: u64,
-    /// Most pieces of one answer that are paid. For all gateways.
+    /// Maximum number of paid pieces per response. Applies to all gateways.
     pub(crate) most_pieces: u64,
-    /// The largest body of a request, in bytes. For all gateways.
+    /// Maximum size of a request body, in bytes. Applies to all gateways.
     pub(crate) largest_request: usize,
-    /// Time limits for servers behind services, and for suppliers.
+    /// Timeouts for back ends and suppliers.
     pub(crate) timeouts: Timeouts,
 }
 
 impl RelayConfig {
-    /// Completes the settings of one gateway with those for all.
+    /// Merges the settings of one gateway with those shared by all gateways.
     pub(crate) fn complete(
         &self,
         gateway: GatewaySettings,
@@ -84,12 +84,12 @@ impl RelayConfig {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct GatewayConfig {
-    /// For applications of this member.
+    /// Listen address for this member's applications.
     pub(crate) listen: Listen,
     pub(crate) settings: GatewaySettings,
-    /// Staked for each session; 0 if the user stakes.
+    /// Amount staked for each session, or 0 if the user stakes manually.
     pub(crate) stake: u64,
-    /// The asset that its amounts name. None: the first asset seen for the service.
+    /// The asset named in the gateway's amounts. If `None`, the first asset seen for the service is used.
     pub(crate) asset: Option<String>,
 }
 
@@ -103,7 +103,8 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
     let price_assets = lowest_prices(assembly, &mut services);
     if !services.is_empty() && listener.tls.is_none() && !listener.listen.is_loopback() {
         assembly.warn(format!(
-            "Relay.TLS.Enabled is false and Relay.ListenAddress is {}: others on the way can read requests and responses",
+            "Relay.TLS.Enabled is false and Relay.ListenAddress is {}: anyone on the network path can read \
+             requests and responses",
             listener.listen
         ));
     }
@@ -137,7 +138,7 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
             ..BackEndSettings::new(url)
         };
         if let Err(error) = back_end.check_url() {
-            let form = "NAME=URL is expected, such as weather=http://127.0.0.1:8080";
+            let form = "expected NAME=URL, such as weather=http://127.0.0.1:8080";
             assembly.problem(
                 "Relay.Services",
                 format!("Relay.Services has '{}', but {error}; {form}", redact(text)),
@@ -145,13 +146,13 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
             continue;
         }
         if services.insert(name.to_owned(), back_end).is_some() {
-            assembly.problem("Relay.Services", format!("Relay.Services has {name} twice"));
+            assembly.problem("Relay.Services", format!("Relay.Services lists {name} twice"));
         }
     }
     services
 }
 
-/// Sets the lowest prices of `services`, and returns the assets that they name.
+/// Sets the minimum prices of `services`, and returns the asset of each minimum price.
 fn lowest_prices(
     assembly: &mut Assembly<'_>,
     services: &mut BTreeMap<String, BackEndSettings>,
@@ -162,8 +163,8 @@ fn lowest_prices(
         let price = text.split_once('=');
         let price = price.and_then(|(name, price)| Some((name.trim(), price.parse::<Amount>().ok()?)));
         let Some((name, price)) = price.filter(|(name, _)| !name.is_empty()) else {
-            let form = "SERVICE=ASSET=AMOUNT is expected, such as weather=eur=3";
-            assembly.problem(PATH, format!("{PATH} has '{text}', but {form}"));
+            let form = "expected SERVICE=ASSET=AMOUNT, such as weather=eur=3";
+            assembly.problem(PATH, format!("invalid entry '{text}' in {PATH}: {form}"));
             continue;
         };
         if let Some(service) = services.get_mut(name) {
@@ -172,14 +173,14 @@ fn lowest_prices(
         } else {
             assembly.problem(
                 PATH,
-                format!("{PATH} has {name}, which Relay.Services does not have"),
+                format!("{PATH} lists {name}, which is not in Relay.Services"),
             );
         }
     }
     assets
 }
 
-/// None if the key is not set.
+/// Returns `None` if the key is not set.
 fn amount(assembly: &mut Assembly<'_>, path: &str) -> Option<Amount> {
     let text = Some(assembly.values.text(path)).filter(|text| !text.is_empty())?;
     let invalid = |error| assembly.problem(path, format!("{path} is '{text}', but {error}"));
@@ -213,7 +214,7 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
         let path = format!("Relay.{name}");
         let time = assembly.values.duration(&path);
         if time.is_zero() {
-            assembly.problem(&path, format!("{path} is 0, but a server needs some time"));
+            assembly.problem(&path, format!("{path} must be greater than 0"));
         }
         time
     });
@@ -224,7 +225,7 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
     }
 }
 
-/// Only local by default: every client of a gateway can spend what the account has staked.
+/// Listens only on loopback, because any client of a gateway can spend the account's stake.
 fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     let listen = assembly.listen("Relay.Gateway.ListenAddress");
     let suppliers = suppliers(assembly);
@@ -242,8 +243,9 @@ fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     }
     if !listen.is_loopback() {
         let what = format!(
-            "Relay.Gateway.ListenAddress is {listen}, where others could spend the account's money: listen on 127.0.0.1, and put \
-             a proxy that asks for a login before it if other machines need the service"
+            "Relay.Gateway.ListenAddress is {listen}, a non-loopback address, so others could spend the \
+             account's funds; listen on 127.0.0.1, and put an authenticating proxy in front of the gateway \
+             if other machines need the service"
         );
         assembly.problem("Relay.Gateway.ListenAddress", what);
     }
@@ -265,7 +267,7 @@ fn suppliers(assembly: &mut Assembly<'_>) -> Vec<Account> {
         match text.trim().parse() {
             Ok(account) => suppliers.push(account),
             Err(error) => {
-                let what = format!("Relay.Gateway.Suppliers has '{text}': {error}");
+                let what = format!("invalid entry '{text}' in Relay.Gateway.Suppliers: {error}");
                 assembly.problem("Relay.Gateway.Suppliers", what);
             }
         }
@@ -273,7 +275,7 @@ fn suppliers(assembly: &mut Assembly<'_>) -> Vec<Account> {
     suppliers
 }
 
-/// An entry of `Relay.Services` without the login and the query of its URL, which can hold secrets.
+/// Removes the credentials and the query from the URL in a `Relay.Services` entry, since both can contain secrets.
 fn redact(entry: &str) -> String {
     let entry = match entry.rsplit_once('@') {
         Some((before, host)) => {
@@ -290,7 +292,7 @@ fn redact(entry: &str) -> String {
     }
 }
 
-/// The settings as they may be logged.
+/// Redacts credentials so that the settings can be logged.
 pub(super) fn hide_logins(mut settings: Vec<Effective>) -> Vec<Effective> {
     for setting in settings
         .iter_mut()
@@ -312,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_line_nothing_is_sold_or_bought() {
+    fn defaults_have_no_services_and_no_gateway() {
         let config = parse("").unwrap();
         let relay = &config.channels[0].relay;
         assert!(relay.services.is_empty() && relay.gateway.is_none());
@@ -321,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn services_have_a_url_a_lowest_price_and_time_limits() {
+    fn service_url_minimum_price_and_timeouts_are_parsed() {
         let text = "
 Relay:
   ListenAddress: '0.0.0.0:9054'
@@ -402,17 +404,17 @@ Relay:
 
     #[test]
     fn malformed_amounts_and_mixed_assets_are_reported() {
-        let told = problems("Relay: {Gateway: {HighestPrice: eur=5, Stake: gold=9, ChallengeAbove: 2.50}}");
+        let report = problems("Relay: {Gateway: {HighestPrice: eur=5, Stake: gold=9, ChallengeAbove: 2.50}}");
         for part in [
-            "name both eur and gold",
-            "Relay.Gateway.ChallengeAbove is '2.50', but ASSET=AMOUNT",
+            "specify both eur and gold",
+            "Relay.Gateway.ChallengeAbove is '2.50', but expected ASSET=AMOUNT",
         ] {
-            assert!(told.contains(part), "no {part:?} in {told}");
+            assert!(report.contains(part), "no {part:?} in {report}");
         }
     }
 
     #[test]
-    fn limits_of_time_and_size_hold_for_every_gateway() {
+    fn timeouts_and_size_limits_apply_to_every_gateway() {
         let text = "Relay: {ConnectTime: 3s, AnswerTime: 4m, IdleTime: 5m, Gateway: {LargestRequest: 20 MB, MostPieces: 7}}";
         for (text, minutes, bytes, pieces) in [(text, 4, 20 << 20, 7), ("", 1, 4 << 20, 100)] {
             let relay = parse(text).unwrap().channels.remove(0).relay;
@@ -424,7 +426,7 @@ Relay:
     }
 
     #[test]
-    fn logins_appear_in_neither_the_log_nor_errors() {
+    fn credentials_are_redacted_in_logs_and_errors() {
         let config = parse(
             "Relay: {Services: ['a=http://me:secret@a/x', 'b=custom:words:1', 'c=https://me:secret@c']}",
         )
@@ -438,14 +440,17 @@ Relay:
             !shown.value.contains("secret") && shown.value.contains("a=http://…@a/x"),
             "{shown}"
         );
-        let told = problems(
+        let report = problems(
             "Relay: {Services: ['a=http://me:se/cr et@a', 'b=http://b/?key=secret', 'c=me:secret@c']}",
         );
-        assert!(!told.contains("secret") && !told.contains("se/cr"), "{told}");
+        assert!(
+            !report.contains("secret") && !report.contains("se/cr"),
+            "{report}"
+        );
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn invalid_relay_settings_are_reported() {
         let text = "
 Relay:
   Services: [weather, 'maps=ftp://maps', 'routes=http://r/?a=b']
@@ -453,18 +458,18 @@ Relay:
   IdleTime: 0s
   Gateway: {Service: weather, ListenAddress: ':9055', Suppliers: [shop]}
 ";
-        let told = problems(text);
+        let report = problems(text);
         for part in [
             "Relay.Services has 'weather'",
             "Relay.Services has 'maps=ftp://maps'",
-            "Relay.Services has 'routes=http://r/?…', but the URL has a query",
-            "Relay.LowestPrices has 'weather=much'",
-            "Relay.LowestPrices has tides",
-            "Relay.IdleTime is 0",
-            "others could spend the account's money",
-            "Relay.Gateway.Suppliers has 'shop': an account has 64 hexadecimal digits",
+            "Relay.Services has 'routes=http://r/?…', but the URL must not contain a query",
+            "invalid entry 'weather=much' in Relay.LowestPrices",
+            "Relay.LowestPrices lists tides",
+            "Relay.IdleTime must be greater than 0",
+            "others could spend the account's funds",
+            "invalid entry 'shop' in Relay.Gateway.Suppliers: invalid account: expected 64 hexadecimal digits",
         ] {
-            assert!(told.contains(part), "no {part:?} in {told}");
+            assert!(report.contains(part), "no {part:?} in {report}");
         }
     }
 }

@@ -9,7 +9,7 @@ pub(super) fn problems(text: &str) -> String {
 }
 
 #[test]
-fn without_a_line_an_agent_has_one_channel_and_serves_this_machine() {
+fn defaults_give_one_channel_and_loopback_listeners() {
     let config = parse("").unwrap();
     assert_eq!(config.channels.len(), 1);
     assert_eq!(config.channels[0].connection, Path::new("/etc/connection.json"));
@@ -63,51 +63,54 @@ fn amounts_of_assets_are_read() {
     assert_eq!(channel.accept["eur"], 5000);
     assert_eq!((channel.forward["eur"], channel.forward["points"]), (200, 10));
     assert_eq!(channel.hop_delta, Duration::from_mins(30));
-    let told = problems("Channel: {Accept: [eur], Forward: ['eur=much']}");
-    for part in ["Channel.Accept has 'eur'", "Channel.Forward has 'eur=much'"] {
-        assert!(told.contains(part), "no {part:?} in {told}");
+    let report = problems("Channel: {Accept: [eur], Forward: ['eur=much']}");
+    for part in [
+        "invalid entry 'eur' in Channel.Accept",
+        "invalid entry 'eur=much' in Channel.Forward",
+    ] {
+        assert!(report.contains(part), "no {part:?} in {report}");
     }
 }
 
 #[test]
-fn agents_meet_over_tls_only() {
-    let told = problems("Channel: {Partners: ['south=south.example:9052']}");
-    assert!(told.contains("over mutual TLS"), "{told}");
-    let told = problems("Channel: {TLS: {Certificate: a.crt}}");
+fn partners_without_tls_are_rejected() {
+    let report = problems("Channel: {Partners: ['south=south.example:9052']}");
+    assert!(report.contains("over mutual TLS"), "{report}");
+    let report = problems("Channel: {TLS: {Certificate: a.crt}}");
     for missing in [
         "Channel.TLS.PrivateKey is not set",
         "Channel.TLS.RootCAs is not set",
     ] {
-        assert!(told.contains(missing), "{told}");
+        assert!(report.contains(missing), "{report}");
     }
 }
 
 #[test]
-fn what_is_no_address_is_named() {
+fn invalid_addresses_are_reported() {
     let text = "Channel: {ListenAddress: here, Partners: [south, 'a=b:1', 'a=c:1'], Guards: ['x:']}";
-    let told = problems(text);
+    let report = problems(text);
     for part in [
-        "Channel.ListenAddress is 'here'",
-        "Channel.Partners has 'south'",
-        "Channel.Partners has a twice",
-        "Channel.Guards has 'x:'",
+        "invalid value 'here' for Channel.ListenAddress",
+        "invalid entry 'south' in Channel.Partners",
+        "Channel.Partners lists a twice",
+        "invalid entry 'x:' in Channel.Guards",
     ] {
-        assert!(told.contains(part), "no {part:?} in {told}");
+        assert!(report.contains(part), "no {part:?} in {report}");
     }
 }
 
 #[test]
-fn the_api_leaves_this_machine_with_mutual_tls_only() {
+fn non_loopback_api_requires_mutual_tls() {
     let address = "ListenAddress: '0.0.0.0:9050'";
-    let told = problems(&format!("API: {{{address}}}"));
-    assert!(told.contains("spend the account's money"), "{told}");
+    let report = problems(&format!("API: {{{address}}}"));
+    assert!(report.contains("spend the account's funds"), "{report}");
     let pair = "Enabled: true, PrivateKey: k, Certificate: c";
-    let told = problems(&format!("API: {{{address}, TLS: {{{pair}}}}}"));
-    assert!(told.contains("API.TLS.ClientRootCAs is not set"), "{told}");
-    let told = problems(&format!(
+    let report = problems(&format!("API: {{{address}, TLS: {{{pair}}}}}"));
+    assert!(report.contains("API.TLS.ClientRootCAs is not set"), "{report}");
+    let report = problems(&format!(
         "API: {{{address}, TLS: {{{pair}, ClientAuthRequired: false}}}}"
     ));
-    assert!(told.contains("spend the account's money"), "{told}");
+    assert!(report.contains("spend the account's funds"), "{report}");
     let config = parse(&format!(
         "API: {{{address}, TLS: {{{pair}, ClientRootCAs: [ca]}}}}"
     ));
@@ -115,7 +118,7 @@ fn the_api_leaves_this_machine_with_mutual_tls_only() {
 }
 
 #[test]
-fn a_further_channel_has_a_file_of_its_own() {
+fn additional_channel_is_read_from_its_own_file() {
     let folder = tempfile::tempdir().unwrap();
     let main = folder.path().join("agent.yaml");
     let further = folder.path().join("credit.yaml");
@@ -130,14 +133,14 @@ fn a_further_channel_has_a_file_of_its_own() {
 }
 
 #[test]
-fn a_file_that_is_named_must_be_there() {
+fn missing_explicit_settings_file_is_an_error() {
     let missing = Path::new("no-such-folder/agent.yaml");
     let error = Config::load(Some(missing), &Environment::new()).unwrap_err();
     assert!(error.to_string().contains("no-such-folder/agent.yaml"), "{error}");
 }
 
 #[test]
-fn the_packaged_settings_are_valid_and_so_are_their_examples() {
+fn packaged_settings_and_their_examples_are_valid() {
     let packaged = include_str!("../../../../packaging/agent.yaml");
     let config = parse(packaged).unwrap();
     assert_eq!(config.folder, Path::new("/var/lib/ordain-agent"));

@@ -1,25 +1,17 @@
 //! The steps of the default demo.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use cli::Failure;
 use indicatif::HumanCount;
-use services::account::ChannelTag;
-use services::fold::Code;
-use services::member::{Member, Opening, PaymentError};
-use services::modules::setup;
+use services::member::{Member, PaymentError};
 use services::wire::payments::Pay;
-use services::wire::setup::asset::Source;
-use services::wire::setup::{Asset, Issuer, Setup, SignedSetup, Windows};
-use tokio::time::{sleep, timeout};
+use services::wire::setup::Windows;
 
-use super::{ASSET, DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT, cheat, report, route};
+use super::steps::{expect, open, setup};
+use super::{ASSET, DemoNetwork, MEMBERS, cheat, report, route};
 
-/// Interval between beats; short, for a demo.
-const INTERVAL: Duration = Duration::from_millis(200);
-/// How long a member has to answer an old state.
-const WINDOW: Duration = Duration::from_secs(2);
 const PAYMENTS_PER_CALL: u64 = 250;
 const CALLERS: u64 = 8;
 /// Paid to the bank in one payment.
@@ -28,14 +20,14 @@ const RATE: u64 = 12_345;
 const ISSUED_MIN: u64 = 100_000;
 
 pub(super) struct PaymentsDemo {
-    pub(super) network: DemoNetwork,
-    pub(super) payments: u64,
+    network: DemoNetwork,
+    payments: u64,
 }
 
-/// The agents that run all the time.
-pub(super) struct Agents {
-    pub(super) bank: Member,
-    pub(super) customer: Member,
+/// The agents that are running from the start.
+struct Agents {
+    bank: Member,
+    customer: Member,
 }
 
 impl PaymentsDemo {
@@ -56,16 +48,17 @@ impl PaymentsDemo {
             .await?;
         let old = self.pay_the_shop(&agents, &id).await?;
         self.settle_with_the_bank(&agents).await?;
-        let (shop, courier) = route::pay(&self.network, &agents, shop).await?;
+        let (shop, courier) = route::pay(&self.network, &agents.bank, &agents.customer, shop).await?;
         shop.stop().await;
         self.network
-            .print("the shop closes for the night: its application and its agent are off");
+            .print("the shop closes for the night: its application and its agent are offline");
         let Agents { bank, customer } = agents;
         customer.stop().await;
-        let is_refuted = cheat::cheat(&self, &bank, &id, old).await?;
+        let is_refuted = cheat::cheat(&self.network, &bank, &id, old).await?;
         let customer = self.network.start(MEMBERS[1]).await?;
         let shop = self.network.start(MEMBERS[2]).await?;
-        self.network.print("the agents of shop and customer are back");
+        self.network
+            .print("the shop's and the customer's agents are back online");
         let expected = [
             (&bank, RATE),
             (&customer, issued - self.payments - RATE - route::FARE),
@@ -75,11 +68,11 @@ impl PaymentsDemo {
         let are_right = report::balances(&expected).await?;
         if are_right && is_refuted {
             self.network
-                .print("every balance is right, and the old state was refuted");
+                .print("every balance is correct, and the old state was refuted");
             return Ok(());
         }
         Err(Failure::new(
-            "the demo did not end as it should; the table shows what is wrong",
+            "the demo ended with an unexpected result; see the table above",
         ))
     }
 
@@ -97,14 +90,14 @@ impl PaymentsDemo {
     async fn open(&self, customer: &Member, name: &str, partner: &str, own: u64) -> Result<Bytes, Failure> {
         let id = open(customer, partner, own).await?;
         let text = format!(
-            "the customer opens a payment channel with the {name} and puts in {}",
+            "the customer opens a payment channel with the {name} and deposits {}",
             report::money(own)
         );
         self.network.print(&text);
         Ok(id)
     }
 
-    /// Returns a state from the beginning.
+    /// Returns an early state, for the customer to cheat with later.
     async fn pay_the_shop(
         &self,
         agents: &Agents,
@@ -116,10 +109,11 @@ impl PaymentsDemo {
         let old = agents.customer.payments().newest(id).map_err(Failure::new)?;
         pay(&agents.customer, id, self.payments - first).await?;
         let seconds = began.elapsed().as_secs_f64();
-        #[expect(clippy::cast_precision_loss, reason = "it is shown in thousands")]
+        #[expect(clippy::cast_precision_loss, reason = "the rate is shown in thousands")]
         let rate = self.payments as f64 / seconds / 1000.0;
         let text = format!(
-            "the customer pays the shop {} times, {rate:.0},000 a second, each signed, checked and on disk on both sides",
+            "the customer pays the shop {} times at {rate:.0},000 per second, each payment signed, verified \
+             and persisted on both sides",
             HumanCount(self.payments)
         );
         self.network.print(&text);
@@ -149,59 +143,6 @@ impl PaymentsDemo {
     }
 }
 
-pub(super) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// The bank's asset and short dispute windows, signed by all members. `relay` has the windows of metered services.
-pub(super) fn setup(
-    network: &DemoNetwork,
-    channel: &ChannelTag,
-    relay: Windows,
-) -> Result<SignedSetup, Failure> {
-    let issuer = Issuer {
-        organisation: MEMBERS[0].to_owned(),
-        limit: u64::MAX,
-    };
-    let setup = Setup {
-        interval_ms: millis(INTERVAL),
-        // The only member whose agent is always up.
-        tickers: vec![MEMBERS[0].to_owned()],
-        windows: Some(Windows {
-            payment_min_ms: millis(INTERVAL),
-            payment_max_ms: millis(TIMEOUT),
-            ..relay
-        }),
-        assets: vec![Asset {
-            name: ASSET.to_owned(),
-            unit: "EUR 0.01".to_owned(),
-            source: Some(Source::Issuer(issuer)),
-        }],
-        ..setup::defaults()
-    };
-    network.sign(channel, &setup)
-}
-
-/// Opens a payment channel funded by `payer` alone, once the partner's agent is connected.
-pub(super) async fn open(payer: &Member, partner: &str, own: u64) -> Result<Bytes, Failure> {
-    let opening = Opening {
-        partner: partner.to_owned(),
-        asset: ASSET.to_owned(),
-        own,
-        theirs: 0,
-        window: WINDOW,
-    };
-    let opened = timeout(TIMEOUT, async {
-        loop {
-            match payer.payments().open(opening.clone()).await {
-                Err(PaymentError::NoPartner { .. }) => sleep(POLL_INTERVAL).await,
-                opened => return opened,
-            }
-        }
-    });
-    opened.await.map_err(Failure::new)?.map_err(Failure::new)
-}
-
 /// Makes `count` payments of one cent.
 async fn pay(customer: &Member, id: &Bytes, count: u64) -> Result<(), Failure> {
     let share = move |caller: u64| count / CALLERS + u64::from(caller < count % CALLERS);
@@ -229,11 +170,4 @@ async fn pay(customer: &Member, id: &Bytes, count: u64) -> Result<(), Failure> {
         paid.map_err(Failure::new)?.map_err(Failure::new)?;
     }
     Ok(())
-}
-
-pub(super) fn expect(code: Code) -> Result<(), Failure> {
-    match code {
-        Code::Ok => Ok(()),
-        code => Err(Failure::new(format!("the channel has answered {code}"))),
-    }
 }

@@ -1,5 +1,5 @@
-//! `ordain-agent demo --swap`: two channels, each with its own node, clock and money. The shop exchanges euros for the dollars of the
-//! customer, who then shows each channel the state that suits it there while the shop is off.
+//! `ordain-agent demo --swap`: two channels, each with its own node, clock and asset. The shop exchanges euros for the
+//! customer's dollars. While the shop is offline, the customer submits the most favourable state to each channel.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -21,20 +21,20 @@ use services::wire::swap_channel::{Register, SwapChannel, SwapChannelMessage};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use super::payments::{expect, millis};
+use super::steps::{expect, millis};
 use super::{DemoNetwork, MEMBERS, POLL_INTERVAL, TIMEOUT, cheat, explain, join, start_node};
 
 const BANK: &str = MEMBERS[0];
 const CUSTOMER: &str = MEMBERS[1];
 const SHOP: &str = MEMBERS[2];
-/// Name, asset and length of a beat of each channel.
+/// Name, asset and beat interval of each channel.
 const LEDGERS: [(&str, &str, Duration); 2] = [
     ("euros", "eur", Duration::from_millis(200)),
     ("dollars", "usd", Duration::from_millis(300)),
 ];
 /// The shop's euros, and the customer's dollars.
 const DEPOSITS: [u64; 2] = [100_000, 120_000];
-/// What they exchange of them.
+/// The amounts that they exchange.
 const EXCHANGED: [u64; 2] = [50_000, 55_000];
 const WINDOW: Duration = Duration::from_secs(3);
 
@@ -63,31 +63,31 @@ pub(super) async fn run() -> Result<(), Failure> {
     outcome
 }
 
-async fn start_channel(place: usize, began: Instant) -> Result<(DemoNetwork, Node, TempDir), Failure> {
+async fn start_channel(index: usize, began: Instant) -> Result<(DemoNetwork, Node, TempDir), Failure> {
     let folder = TempDir::with_prefix("ordain-demo-").map_err(Failure::new)?;
-    let channel = ChannelId::parse(LEDGERS[place].0).map_err(Failure::new)?;
+    let channel = ChannelId::parse(LEDGERS[index].0).map_err(Failure::new)?;
     let files = members::make(folder.path(), &channel, &[BANK, CUSTOMER, SHOP]).map_err(Failure::new)?;
     let node = start_node(folder.path()).await?;
     join(&folder).await?;
     Ok((DemoNetwork { began, files }, node, folder))
 }
 
-fn amount(place: usize, amounts: [u64; 2]) -> Amount {
+fn amount(index: usize, amounts: [u64; 2]) -> Amount {
     Amount {
-        channel: LEDGERS[place].0.to_owned(),
-        asset: LEDGERS[place].1.to_owned(),
-        amount: amounts[place],
+        channel: LEDGERS[index].0.to_owned(),
+        asset: LEDGERS[index].1.to_owned(),
+        amount: amounts[index],
     }
 }
 
-fn money(place: usize, amounts: [u64; 2]) -> String {
-    let (asset, cents) = (LEDGERS[place].1.to_uppercase(), amounts[place]);
+fn money(index: usize, amounts: [u64; 2]) -> String {
+    let (asset, cents) = (LEDGERS[index].1.to_uppercase(), amounts[index]);
     format!("{asset} {}.{:02}", HumanCount(cents / 100), cents % 100)
 }
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> Result<T, Failure> {
     let done = timeout(TIMEOUT, work).await;
-    done.map_err(|_| Failure::new(format!("not within {TIMEOUT:?}: {what}")))
+    done.map_err(|_| Failure::new(format!("timed out after {TIMEOUT:?} waiting until {what}")))
 }
 
 async fn until(what: &str, holds: impl Fn() -> bool) -> Result<(), Failure> {
@@ -133,7 +133,7 @@ impl SwapDemo {
         let (customer, shop) = (self.start(CUSTOMER).await?, self.start(SHOP).await?);
         self.issue(&bank).await?;
         let has_seen = |agent: &&Agent| [agent.balances(SHOP)[0], agent.balances(CUSTOMER)[1]] == DEPOSITS;
-        until("the agents see the money", || {
+        until("the agents see the issued funds", || {
             [&customer, &shop].iter().all(has_seen)
         })
         .await?;
@@ -142,7 +142,7 @@ impl SwapDemo {
         let (params, newest) = customer.swaps.newest(&id).map_err(Failure::new)?;
         shop.stop().await;
         customer.stop().await;
-        self.print("the shop closes for the night: its application and its agent are off");
+        self.print("the shop closes for the night: its application and its agent are offline");
         self.cheat(&params, newest.clone()).await?;
         let is_refuted = || {
             let channels = bank.on_ledgers(&id);
@@ -150,25 +150,25 @@ impl SwapDemo {
                 .iter()
                 .all(|channel| channel.registered() == newest.as_ref())
         };
-        until("the guard answers the old state", is_refuted).await?;
+        until("the guard refutes the old state", is_refuted).await?;
         self.print(
-            "the bank's agent guards for the shop: now both channels have the state after the exchange",
+            "the bank's agent acts as the shop's guard: both channels now have the post-exchange state",
         );
         let _shop = self.start(SHOP).await?;
-        self.print("the shop's agent is back, and needs no more time than the window");
+        self.print("the shop's agent is back online, and only has to wait for the dispute window to end");
         let is_paid = || bank.on_ledgers(&id).iter().all(|channel| channel.is_closed);
         until("both channels pay out", is_paid).await?;
         self.report(&bank)
     }
 
     async fn start(&self, name: &str) -> Result<Agent, Failure> {
-        let start = async |place: usize| {
-            let mut settings = self.networks[place].settings(name);
-            settings.terms.accept = BTreeMap::from([(LEDGERS[place].1.to_owned(), DEPOSITS[place])]);
+        let start = async |index: usize| {
+            let mut settings = self.networks[index].settings(name);
+            settings.terms.accept = BTreeMap::from([(LEDGERS[index].1.to_owned(), DEPOSITS[index])]);
             let guard_for = settings.guard_for.clone();
             let member = Member::start(settings, Rules::default()).await;
             let member = member.map_err(Failure::new)?;
-            let ledger = SwapLedger::new(LEDGERS[place].0, member.payments(), &guard_for);
+            let ledger = SwapLedger::new(LEDGERS[index].0, member.payments(), &guard_for);
             Ok::<_, Failure>((member, ledger))
         };
         let (euros, dollars) = (start(0).await?, start(1).await?);
@@ -179,15 +179,15 @@ impl SwapDemo {
     }
 
     async fn issue(&self, bank: &Agent) -> Result<(), Failure> {
-        for (place, owner) in [SHOP, CUSTOMER].into_iter().enumerate() {
-            let (member, (_, asset, interval)) = (&bank.members[place], LEDGERS[place]);
-            let setup = self.networks[place].sign(member.replica().channel(), &setup(asset, interval))?;
+        for (index, owner) in [SHOP, CUSTOMER].into_iter().enumerate() {
+            let (member, (_, asset, interval)) = (&bank.members[index], LEDGERS[index]);
+            let setup = self.networks[index].sign(member.replica().channel(), &setup(asset, interval))?;
             expect(member.setup(setup).await.map_err(Failure::new)?)?;
-            let issued = member.issue(asset, DemoNetwork::key(owner).account(), DEPOSITS[place]);
+            let issued = member.issue(asset, DemoNetwork::key(owner).account(), DEPOSITS[index]);
             expect(issued.await.map_err(Failure::new)?)?;
             self.print(&format!(
                 "the bank issues {} to the {owner}",
-                money(place, DEPOSITS)
+                money(index, DEPOSITS)
             ));
         }
         Ok(())
@@ -209,7 +209,7 @@ impl SwapDemo {
             }
         });
         let id = opened.await?.map_err(Failure::new)?;
-        self.print("both put all of it into one swap channel");
+        self.print("the customer and the shop deposit their entire balances into one swap channel");
         Ok(id)
     }
 
@@ -226,24 +226,25 @@ impl SwapDemo {
             .await
             .map_err(Failure::new)?;
         let is_offered = || shop.swaps.list().iter().any(|info| info.partners_offer.is_some());
-        until("the shop hears the offer", is_offered).await?;
-        let accepted = within("the exchange", shop.swaps.accept(id, &exchange(0))).await?;
+        until("the shop receives the offer", is_offered).await?;
+        let accepted = within("the exchange completes", shop.swaps.accept(id, &exchange(0))).await?;
         accepted.map_err(Failure::new)?;
-        let [euros, dollars] = [0, 1].map(|place| money(place, EXCHANGED));
+        let [euros, dollars] = [0, 1].map(|index| money(index, EXCHANGED));
         self.print(&format!(
-            "the customer offers {dollars} for {euros}, and the shop accepts: one state, no block"
+            "the customer offers {dollars} for {euros}, and the shop accepts: one state update, no block"
         ));
         Ok(())
     }
 
-    /// Takes the euros by the newest state, and keeps the dollars by the first one.
+    /// Claims the euros with the latest state, and keeps the dollars with the initial one.
     async fn cheat(&self, params: &Bytes, newest: Option<Signed>) -> Result<(), Failure> {
-        let agreement = Agreement::read(params).ok_or_else(|| Failure::new("the params cannot be read"))?;
+        let agreement =
+            Agreement::read(params).ok_or_else(|| Failure::new("cannot decode the swap channel's params"))?;
         let closer = Closer {
             part: Part::Follower.into(),
             signature: agreement.sign(&DemoNetwork::key(CUSTOMER), CLOSE, agreement.id()),
         };
-        for (place, state) in [(1, None), (0, newest)] {
+        for (index, state) in [(1, None), (0, newest)] {
             let register = Register {
                 params: params.clone(),
                 closer: Some(closer.clone()),
@@ -251,10 +252,11 @@ impl SwapDemo {
                 permit: Bytes::new(),
             };
             let kind = Some(Kind::Register(register));
-            let connection = &self.networks[place].files(CUSTOMER).connection;
+            let connection = &self.networks[index].files(CUSTOMER).connection;
             cheat::send(connection, swap_channel::NAME, &SwapChannelMessage { kind }).await?;
         }
-        self.print("the customer cheats: it closes the euros with the state after the exchange, the dollars with the one before");
+        self.print("the customer cheats: it closes the euro channel with the state after the exchange, and the dollar \
+             channel with the state before it");
         Ok(())
     }
 
@@ -268,7 +270,7 @@ impl SwapDemo {
             "member", LEDGERS[0].0, LEDGERS[1].0
         ));
         for (name, _) in expected {
-            let [euros, dollars] = [0, 1].map(|place| money(place, bank.balances(name)));
+            let [euros, dollars] = [0, 1].map(|index| money(index, bank.balances(name)));
             super::print_line(format_args!("  {name:<10} {euros:>16} {dollars:>16}"));
         }
         super::print_line("");
@@ -277,12 +279,12 @@ impl SwapDemo {
             .find(|(name, right)| bank.balances(name) != *right)
         {
             return Err(Failure::new(format!(
-                "the demo did not end as it should: the {name} should have {} and {}",
+                "the demo ended with an unexpected result: the {name} should have {} and {}",
                 money(0, *right),
                 money(1, *right)
             )));
         }
-        self.print("every balance is right on both channels");
+        self.print("every balance is correct on both channels");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The ordering channels of an agent. One that fails to start does not affect the others.
+//! The ordering channels of an agent. A channel that fails to start does not affect the others.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,22 +22,28 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::clock::BeatDelay;
-use super::metrics::Metrics;
 use super::pending::PendingPayments;
-use super::relay::Relay;
+use super::relay::{self, Relay};
 use super::sums::SumsCheck;
 use super::voting;
 use crate::config::{ChannelConfig, Config};
 use crate::{key_file, owner, refusal};
 
-/// How long a channel may take to stop. All its commitments are on disk anyway.
-const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+/// Timeout for stopping a channel. All its commitments are already on disk.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the program has, whatever its settings say.
+/// The modules and extensions compiled into the binary.
 #[derive(Clone, Copy)]
 pub(crate) struct Program<'a> {
     pub(crate) rules: &'a Rules,
     pub(crate) arbitrator: &'a Extensions,
+}
+
+/// The metrics that the tasks of one channel increment.
+pub(super) struct Counters {
+    pub(super) sent: Counter,
+    pub(super) received: Counter,
+    pub(super) relay: relay::Counts,
 }
 
 #[derive(Default)]
@@ -45,7 +51,7 @@ pub(crate) struct Channels {
     running: BTreeMap<String, Channel>,
     /// Channels that failed to start, with the reason.
     broken: BTreeMap<String, String>,
-    /// Payment channels over two of those that run.
+    /// Swap channels, each of which spans two running channels.
     pub(crate) swaps: Option<Swaps>,
 }
 
@@ -58,17 +64,17 @@ pub(crate) struct Channel {
     /// Payments made through the API.
     pub(crate) sent: Counter,
     pub(crate) pending: Arc<PendingPayments>,
-    /// MSP ids of the organisations that it guards for.
+    /// MSP ids of the organisations that this agent guards.
     pub(crate) guard_for: Vec<String>,
 }
 
 impl Channels {
-    /// Starts all channels of the settings.
+    /// Starts all configured channels.
     pub(super) async fn start(
         config: &Config,
         key: &AccountKey,
         program: Program<'_>,
-        metrics: &Metrics,
+        counters: impl Fn(&str) -> Counters,
     ) -> Result<Self, Failure> {
         let mut channels = Self::default();
         let mut ledgers = Vec::new();
@@ -76,15 +82,13 @@ impl Channels {
             let file = ConnectionFile::read(&settings.connection)?;
             let name = file.channel_id()?.as_str().to_owned();
             if channels.running.contains_key(&name) || channels.broken.contains_key(&name) {
-                let message = format!("two connection files of the settings are of channel {name}");
-                return Err(
-                    Failure::new(message).hint("leave one of them out of Channel and FurtherChannels")
-                );
+                let message = format!("two connection files in the settings refer to channel {name}");
+                return Err(Failure::new(message).hint("remove one of them from Channel or FurtherChannels"));
             }
             let folder = config.folder.join(&name);
-            match Channel::start(settings, &folder, key, program, &name, metrics).await {
+            match Channel::start(settings, &folder, key, program, &name, &counters).await {
                 Ok(channel) => {
-                    tracing::info!("channel {name} is followed as {}", channel.member.organisation());
+                    tracing::info!("following channel {name} as {}", channel.member.organisation());
                     ledgers.push(SwapLedger::new(
                         &name,
                         channel.member.payments(),
@@ -93,7 +97,7 @@ impl Channels {
                     channels.running.insert(name, channel);
                 }
                 Err(reason) => {
-                    tracing::error!("channel {name} is not followed: {reason}");
+                    tracing::error!("cannot follow channel {name}: {reason}");
                     channels.broken.insert(name, reason);
                 }
             }
@@ -107,7 +111,7 @@ impl Channels {
         Ok(channels)
     }
 
-    /// The channel with this name; the only one if the name is empty.
+    /// Returns the channel with this name, or the only channel if the name is empty.
     pub(crate) fn get(&self, name: &str) -> Result<&Channel, Status> {
         if let Some(channel) = self.running.get(name) {
             return Ok(channel);
@@ -120,10 +124,10 @@ impl Channels {
         match self.running.values().next() {
             Some(only) if name.is_empty() && self.running.len() + self.broken.len() == 1 => Ok(only),
             _ if name.is_empty() => Err(Status::invalid_argument(format!(
-                "this agent follows several channels; name one of them: {names}"
+                "this agent follows several channels; specify one of them: {names}"
             ))),
             _ => Err(Status::not_found(format!(
-                "this agent does not follow channel {name}, but {names}"
+                "this agent does not follow channel {name}; it follows {names}"
             ))),
         }
     }
@@ -137,7 +141,7 @@ impl Channels {
         self.broken.iter()
     }
 
-    /// Resolves with the name of the first channel whose member has stopped by itself.
+    /// Resolves with the name of the first channel whose member stops unexpectedly.
     pub(super) async fn failed(&self) -> &str {
         let ended = self.running.iter().map(|(name, channel)| {
             Box::pin(async move {
@@ -153,8 +157,10 @@ impl Channels {
         let stopping = self.running.iter().map(|(name, channel)| async move {
             channel.relay.stop().await;
             let stopping = channel.member.clone().stop();
-            if timeout(STOP_TIME_MAX, stopping).await.is_err() {
-                tracing::warn!("channel {name} did not stop within {STOP_TIME_MAX:?}; ending without it");
+            if timeout(STOP_TIMEOUT, stopping).await.is_err() {
+                tracing::warn!(
+                    "channel {name} did not stop within {STOP_TIMEOUT:?}; exiting without waiting for it"
+                );
             }
         });
         join_all(stopping).await;
@@ -168,7 +174,7 @@ impl Channel {
         key: &AccountKey,
         program: Program<'_>,
         name: &str,
-        metrics: &Metrics,
+        counters: impl Fn(&str) -> Counters,
     ) -> Result<Self, String> {
         key_file::create_folder(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let relay = &settings.relay;
@@ -188,15 +194,19 @@ impl Channel {
         Task::permanent("beat monitor").spawn(Arc::clone(&owed).follow(member.replica().clone()));
         Task::permanent("balance audit")
             .spawn(Arc::clone(&sums).follow(member.replica().clone(), name.to_owned()));
-        let received = metrics.received.with(&[name]);
+        let Counters {
+            sent,
+            received,
+            relay: counts,
+        } = counters(name);
         Task::permanent("payment metrics").spawn(count_received(member.payments().received(), received));
-        let relay = Relay::start(&member, folder, relay, metrics.relay.counts(name)).await;
+        let relay = Relay::start(&member, folder, relay, counts).await;
         Ok(Self {
             member,
             owed,
             sums,
             relay,
-            sent: metrics.sent.with(&[name]),
+            sent,
             pending: Arc::default(),
             guard_for,
         })

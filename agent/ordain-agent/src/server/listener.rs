@@ -1,4 +1,4 @@
-//! The API listener: gRPC over the crate `http-server`, with server reflection and the standard health service.
+//! The API listener: gRPC on top of the `http-server` crate, with server reflection and the standard health service.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ use crate::api::v1::votes_server::VotesServer;
 use crate::api::v1::watcher_server::WatcherServer;
 use crate::config::Listener;
 
-/// For the TLS handshake, and for the first bytes of a connection.
-pub(super) const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
+/// Timeout for the TLS handshake, and for the first bytes of a connection.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Limits for the applications of one member.
 pub(super) const LIMITS: Limits = Limits {
@@ -89,7 +89,10 @@ impl Serve for Services {
     }
 
     fn too_many_connections(&self) -> Response<Body> {
-        let text = format!("the agent serves {} connections already", LIMITS.connections);
+        let text = format!(
+            "the agent has reached its limit of {} connections",
+            LIMITS.connections
+        );
         Status::unavailable(text).into_http()
     }
 
@@ -98,7 +101,8 @@ impl Serve for Services {
     }
 }
 
-/// A status is in the headers if the call fails immediately, and otherwise in the trailers.
+/// Sanitizes the gRPC status message. The status is in the headers if the call fails immediately, and otherwise in the
+/// trailers.
 fn sanitized(mut response: Response<Body>) -> Response<Body> {
     grpc_message::sanitize(response.headers_mut());
     if response.headers().contains_key(Status::GRPC_STATUS) {
@@ -123,10 +127,10 @@ pub(super) async fn start(
 ) -> Result<Api, Failure> {
     let routes = routes(service, health)?;
     let tls = |error| Failure::new(format!("API.TLS: {error}"));
-    let acceptor = Acceptor::for_grpc(settings.tls.as_ref(), HANDSHAKE_TIME_MAX).map_err(tls)?;
+    let acceptor = Acceptor::for_grpc(settings.tls.as_ref(), HANDSHAKE_TIMEOUT).map_err(tls)?;
     let failed = |error| {
         Failure::new(format!("cannot listen on {}: {error}", settings.listen))
-            .hint("another agent may run there; API.ListenAddress chooses another port")
+            .hint("another agent may be using this address; set API.ListenAddress to a different port")
     };
     let bound = bind(&settings.listen).await.map_err(failed)?;
     let bounds = Bounds::of(&LIMITS, Counter::default());
@@ -137,7 +141,7 @@ pub(super) async fn start(
         streams_max: LIMITS.streams_per_connection,
         client_limits: ClientLimits {
             ping_interval_min: KEEPALIVE.server_interval_min,
-            preface_time: HANDSHAKE_TIME_MAX,
+            preface_time: HANDSHAKE_TIMEOUT,
             header_time: LIMITS.header_time,
             pinged: Counter::default(),
             slow: Counter::default(),
@@ -152,9 +156,9 @@ pub(super) async fn start(
     })
 }
 
-/// Older clients use the previous name of the reflection service.
+/// Builds the routes. Reflection is also served under its previous service name, for older clients.
 fn routes(service: Service, health: HealthReporter) -> Result<Routes, Failure> {
-    let failed = |error| Failure::new(format!("the API has no description: {error}"));
+    let failed = |error| Failure::new(format!("cannot load the API descriptors: {error}"));
     let relay = relay::Service {
         channels: Arc::clone(&service.channels),
         stop: service.stop.clone(),

@@ -1,4 +1,4 @@
-//! The agent's metrics. Gauges are read on request.
+//! The agent's metrics. Gauges are sampled on each scrape.
 
 use bytes::Bytes;
 use metrics::family::Family;
@@ -7,7 +7,7 @@ use metrics::registry::Registry;
 use metrics::{Counter, Gauge, grpc, text};
 use services::modules::setup;
 
-use super::channels::{Channel, Channels};
+use super::channels::{Channel, Channels, Counters};
 use super::closed;
 use super::findings::Snapshot;
 use super::relay;
@@ -20,9 +20,9 @@ pub(crate) struct Metrics {
     process: Process,
     pub(crate) grpc: grpc::Families,
     /// Payments made through the API, by channel.
-    pub(crate) sent: Family<Counter>,
+    sent: Family<Counter>,
     /// Payments from partners.
-    pub(crate) received: Family<Counter>,
+    received: Family<Counter>,
     height: Family<Gauge>,
     beat: Family<Gauge>,
     behind: Family<Gauge>,
@@ -33,7 +33,7 @@ pub(crate) struct Metrics {
     balance: Family<Gauge>,
     differs: Family<Gauge>,
     /// Metered services.
-    pub(super) relay: relay::Families,
+    relay: relay::Families,
     /// Votes and listeners.
     voting: Gauges,
     closed: closed::Gauges,
@@ -48,7 +48,7 @@ impl Metrics {
         let mut registry = Registry::default();
         let version = registry.gauges(
             "ordain.agent.version",
-            "1, with the program's version.",
+            "Always 1, labelled with the agent's version.",
             &["version"],
         );
         version.with(&[env!("CARGO_PKG_VERSION")]).set(1.0);
@@ -63,50 +63,66 @@ impl Metrics {
             ),
             received: registry.counters(
                 "ordain.agent.payments_received",
-                "Payments that partners made to this agent.",
+                "Payments received from partners.",
                 CHANNEL,
             ),
-            height: gauges(registry, "ordain.agent.height", "Blocks that the agent has read."),
-            beat: gauges(registry, "ordain.agent.beat", "The beat in force."),
+            height: gauges(
+                registry,
+                "ordain.agent.height",
+                "Number of blocks read by the agent.",
+            ),
+            beat: gauges(
+                registry,
+                "ordain.agent.beat",
+                "The current beat (logical clock tick) of the channel.",
+            ),
             behind: gauges(
                 registry,
                 "ordain.agent.blocks_behind",
-                "Blocks that the orderers have and the agent has not read.",
+                "Number of blocks by which the agent lags behind the orderers.",
             ),
             open: gauges(
                 registry,
                 "ordain.agent.open_submissions",
-                "Messages of the agent that are not in a block yet.",
+                "Messages submitted by the agent that are not yet included in a block.",
             ),
             payment_channels: gauges(
                 registry,
                 "ordain.agent.payment_channels",
-                "Payment channels that are not over.",
+                "Payment channels that have not been paid out.",
             ),
             contracts: gauges(
                 registry,
                 "ordain.agent.open_contracts",
-                "Payments that are not settled yet, and balances of closed payment channels that are not paid out.",
+                "Number of unsettled payments and of unpaid balances in closed payment channels.",
             ),
             urgent: gauges(
                 registry,
                 "ordain.agent.urgent_contracts",
-                "Those of them by which money can be lost if the agent stops.",
+                "Open contracts whose funds are at risk if the agent stops.",
             ),
             balance: registry.gauges(
                 "ordain.agent.balance",
-                "What the agent's account has, payment channels aside, in the asset's unit.",
+                "Balance of the agent's account, excluding payment channels, in the asset's unit.",
                 &["channel", "asset"],
             ),
             differs: gauges(
                 registry,
                 "ordain.agent.state_differs",
-                "1 if most other agents have another state of a module.",
+                "1 if this agent's state for a module differs from that of the majority of other agents.",
             ),
             relay: relay::Families::new(registry),
             voting: Gauges::new(registry),
             closed: closed::Gauges::new(registry),
             registry: std::mem::take(registry),
+        }
+    }
+
+    pub(super) fn counters(&self, channel: &str) -> Counters {
+        Counters {
+            sent: self.sent.with(&[channel]),
+            received: self.received.with(&[channel]),
+            relay: self.relay.counts(channel),
         }
     }
 

@@ -7,17 +7,18 @@
 //! signal ─► health NOT_SERVING, API, channels, operations listener
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`channels`] | the members |
-//! | [`findings`] | their state, judged |
-//! | `checks` | what is refused before the channel sees it |
+//! | [`findings`] | diagnostics of their state |
+//! | `checks` | validation of requests before they reach the channel |
 //! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the calls of the API |
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
-//! | `pending` | payments whose callers have gone |
-//! | `partners` | what is wrong between the agent, its partners and guards |
+//! | `parse` | accounts and ids in requests |
+//! | `pending` | payments whose callers have disconnected |
+//! | `partners` | problems between the agent, its partners and its guards |
 //! | [`relay`] | metered services, with their calls |
-//! | `swaps` | the calls about payment channels over two ordering channels |
+//! | `swaps` | the calls for swap channels |
 //! | `voting` | listeners and votes |
 //! | `listener` | the API listener |
 //! | `operations`, `metrics` | probes and monitoring |
@@ -37,6 +38,7 @@ mod metrics;
 mod modules;
 mod operations;
 mod orders;
+mod parse;
 mod partners;
 mod pay;
 mod payments;
@@ -73,18 +75,18 @@ use self::metrics::Metrics;
 use crate::config::{Config, Listener};
 use crate::owner;
 use channels::{Channels, Program};
-use listener::{HANDSHAKE_TIME_MAX, LIMITS};
+use listener::{HANDSHAKE_TIMEOUT, LIMITS};
 use operations::AgentProbe;
 use service::Service;
 use signals::Signals;
 
 /// How long tasks may run after everything else has stopped.
-const RUNTIME_STOP_TIME_MAX: Duration = Duration::from_secs(1);
+const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long calls may take to finish.
-const CALLS_TIME_MAX: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
-/// Names in the health service: the program, and each service of the API.
+/// Names registered with the health service: the server as a whole, and each API service.
 const HEALTH_NAMES: [&str; 10] = [
     "",
     "ordain.agent.v1.Agent",
@@ -100,13 +102,14 @@ const HEALTH_NAMES: [&str; 10] = [
 
 /// Runs the agent until a signal or a fatal error.
 pub(crate) fn run(config: &Config, program: Program<'_>, logging: Logging) -> Result<(), Failure> {
+    sdk::pkcs11::spawn_threads_with(|name, work| supervisor::Task::scoped(name).spawn_thread(work));
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::new(format!("cannot start: {error}")))?;
     let served = runtime.block_on(serve(config, program, Arc::new(logging)));
-    runtime.shutdown_timeout(RUNTIME_STOP_TIME_MAX);
-    // Stopped last, so that probes get an answer.
+    runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
+    // Stopped last, so that probes get a response.
     served.map(Operations::stop)
 }
 
@@ -115,7 +118,7 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     let operations = start_operations(&config.operations, &watched, logging).await?;
     let key = owner::read_key(config)?;
     let metrics = Arc::new(Metrics::new());
-    let channels = Arc::new(Channels::start(config, &key, program, &metrics).await?);
+    let channels = Arc::new(Channels::start(config, &key, program, |name| metrics.counters(name)).await?);
     watched.serving(Arc::clone(&channels));
     expose(&operations, &metrics, &channels);
     let (health, stop) = (HealthReporter::new(), CancellationToken::new());
@@ -124,7 +127,7 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
         stop: stop.clone(),
     };
     let api = listener::start(&config.api, service, health.clone(), metrics, stop.clone()).await?;
-    tell(&health, ServingStatus::Serving).await;
+    set_health(&health, ServingStatus::Serving).await;
     let acceptors = [api.acceptor.clone(), operations.acceptor().clone()];
     let reload = move || acceptors.iter().for_each(read_again);
     http_server::reload::watch(tls_files(config), RELOAD_INTERVAL, reload.clone());
@@ -141,16 +144,16 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     };
     tracing::info!("stopping");
     operations.stopping(failure.as_ref());
-    tell(&health, ServingStatus::NotServing).await;
+    set_health(&health, ServingStatus::NotServing).await;
     stop.cancel();
-    if timeout(CALLS_TIME_MAX, api.serving).await.is_err() {
-        tracing::warn!("calls were still under way after {CALLS_TIME_MAX:?}, and are cut off");
+    if timeout(DRAIN_TIMEOUT, api.serving).await.is_err() {
+        tracing::warn!("cancelling calls that are still in flight after {DRAIN_TIMEOUT:?}");
     }
     channels.stop().await;
     match failure {
         None => Ok(operations),
         Some(failure) => {
-            Err(Failure::new(failure).hint("start the agent again, and report this bug with the log"))
+            Err(Failure::new(failure).hint("restart the agent, and report this bug with the log"))
         }
     }
 }
@@ -163,14 +166,16 @@ async fn start_operations(
     let options = ListenerOptions {
         listen: settings.listen.clone(),
         tls: settings.tls.clone(),
-        handshake_time_max: HANDSHAKE_TIME_MAX,
+        handshake_time_max: HANDSHAKE_TIMEOUT,
         limits: LIMITS,
     };
     let started = Operations::start(options, Arc::clone(watched) as _, logging).await;
     started.map_err(|error| match error {
         StartError::Tls(error) => Failure::new(format!("Operations.TLS: {error}")),
         StartError::Listen(error) => Failure::new(format!("cannot listen on {}: {error}", settings.listen))
-            .hint("another agent may run there; Operations.ListenAddress chooses another port"),
+            .hint(
+                "another agent may be using this address; set Operations.ListenAddress to a different port",
+            ),
         error @ StartError::Thread(_) => Failure::new(error),
     })
 }
@@ -180,7 +185,7 @@ fn expose(operations: &Operations, metrics: &Arc<Metrics>, channels: &Arc<Channe
     operations.expose(Arc::new(move || metrics.render(&channels)));
 }
 
-async fn tell(health: &HealthReporter, status: ServingStatus) {
+async fn set_health(health: &HealthReporter, status: ServingStatus) {
     for name in HEALTH_NAMES {
         health.set_service_status(name, status).await;
     }
@@ -188,7 +193,7 @@ async fn tell(health: &HealthReporter, status: ServingStatus) {
 
 fn read_again(acceptor: &Acceptor) {
     if let Err(error) = acceptor.reload() {
-        tracing::error!("TLS files are kept as they were: {error}");
+        tracing::error!("cannot reload the TLS files, keeping the previous ones: {error}");
     }
 }
 
@@ -210,7 +215,7 @@ mod tests {
     use crate::api::DESCRIPTORS;
 
     #[test]
-    fn the_health_service_knows_each_service_of_the_api() {
+    fn health_service_lists_every_api_service() {
         let described = DescriptorPool::decode(DESCRIPTORS).unwrap();
         let names: Vec<String> = described
             .services()

@@ -1,4 +1,4 @@
-//! The operations listener's `/readyz` and version. The crate `http-server` has the rest.
+//! The operations listener's `/readyz` and version. The `http-server` crate provides the other routes.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,18 +15,18 @@ use super::findings::{Snapshot, did_not_start};
 
 #[derive(Default)]
 pub(super) struct AgentProbe {
-    /// Unset until they have started.
+    /// Unset until the channels have started.
     channels: OnceLock<Arc<Channels>>,
 }
 
 impl AgentProbe {
-    /// Reports the agent as ready from now on.
+    /// Stores the started channels, so that readiness probes evaluate them from now on.
     pub(super) fn serving(&self, channels: Arc<Channels>) {
-        // Called once.
+        // This method is called only once, so `set` cannot fail.
         let _ = self.channels.set(channels);
     }
 
-    /// Includes names and reasons only for known clients.
+    /// Builds the readiness response. The findings are included only for known clients.
     fn answer(&self, is_known: bool) -> Response {
         let Some(channels) = self.channels.get() else {
             let body = json!({"status": "starting"});
@@ -57,7 +57,7 @@ fn findings(channels: &Channels) -> Vec<Finding> {
             Err(error) => vec![Finding::problem(
                 format!("channel {name}"),
                 error.to_string(),
-                "check the disk and the folder of the agent",
+                "check the disk and the agent's data folder",
             )],
         });
     let broken = channels

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use prost::Message as _;
-use services::Account;
 use services::member::Opening;
 use services::modules::{asset, setup, voter_delay};
 use services::wire::asset::Total;
@@ -18,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::channels::Channels;
 use super::orders::Kind;
+use super::parse::{account, id};
 use super::pay::PayCall;
 use super::{checks, contracts, orders, payments, receipts, status, streams};
 use crate::api::v1::agent_server::Agent;
@@ -35,16 +34,16 @@ use crate::refusal::{accept, failed};
 
 /// Default dispute window of a payment channel.
 const WINDOW: Duration = Duration::from_hours(24);
-/// The state's key for a setup that is not in force yet.
+/// State key of the pending setup.
 const NEXT_SETUP: &[u8] = b"next";
-/// Messages of one call that are processed concurrently. gRPC flow control holds back the others.
+/// Maximum number of messages per call that are processed concurrently. gRPC flow control holds back the rest.
 const CONCURRENT_MESSAGES_MAX: usize = 16;
 
 type Answer<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     pub(super) channels: Arc<Channels>,
-    /// Ends endless calls.
+    /// Terminates streaming calls on shutdown.
     pub(super) stop: CancellationToken,
 }
 
@@ -213,7 +212,7 @@ impl Agent for Service {
         let account = account(&request.account, member.account())?;
         let (from, until) = (request.from, request.until);
         let complete_from = member.replica().bookings_from().map_err(failed)?;
-        // Reading a long statement takes some time.
+        // Reading a long statement is slow, so keep it off the async workers.
         let reading = tokio::task::spawn_blocking(move || member.statement(account, from, until));
         let bookings = reading.await.map_err(failed)?.map_err(failed)?;
         let mut response = self.stream(streams::statement(bookings, until));
@@ -248,7 +247,7 @@ impl Agent for Service {
         let mut payer = PayCall::new(Arc::clone(&self.channels));
         let requests = request.into_inner();
         let answers = requests.map(move |request| payer.pay(request));
-        // Messages taken from the client are answered even when the agent stops.
+        // Messages already read from the client get a response even during shutdown.
         Ok(Response::new(answers.buffered(CONCURRENT_MESSAGES_MAX).boxed()))
     }
 
@@ -337,7 +336,7 @@ impl Agent for Service {
     async fn read_records(&self, request: Request<ChannelRequest>) -> Answer<Self::ReadRecordsStream> {
         let channel = self.channels.get(&request.get_ref().channel)?;
         let now = channel.member.records().view().map_err(failed)?;
-        // Not cut off when the agent stops: an incomplete backup could be taken for a complete one.
+        // This stream is not cut off on shutdown, because an incomplete backup could be mistaken for a complete one.
         Ok(Response::new(streams::records(now)))
     }
 
@@ -348,42 +347,7 @@ impl Agent for Service {
 }
 
 /// The response for a message that is in a block.
-fn done<E: std::fmt::Display>(judged: Result<services::Code, E>) -> Answer<Done> {
-    accept(judged.map_err(failed)?)?;
+fn done<E: std::fmt::Display>(result: Result<services::Code, E>) -> Answer<Done> {
+    accept(result.map_err(failed)?)?;
     Ok(Response::new(Done {}))
-}
-
-fn account(text: &str, own: Account) -> Result<Account, Status> {
-    if text.is_empty() {
-        return Ok(own);
-    }
-    let account = text.parse::<Account>();
-    account.map_err(|error| Status::invalid_argument(format!("account is '{text}': {error}")))
-}
-
-/// Parses the id of a payment channel or sub-channel.
-pub(super) fn id(text: &str) -> Result<Bytes, Status> {
-    let id = hex::decode(text).ok().filter(|id| id.len() == 32);
-    let what = || format!("id is '{text}'; a payment channel's has 64 hexadecimal digits");
-    id.map(Bytes::from)
-        .ok_or_else(|| Status::invalid_argument(what()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn accounts_and_ids_are_read_or_refused_with_their_form() {
-        let own = Account([7; 32]);
-        assert_eq!(account("", own).unwrap(), own);
-        assert_eq!(account(&own.to_string(), Account([8; 32])).unwrap(), own);
-        let refused = account("bob", own).unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::InvalidArgument);
-        assert!(refused.message().contains("'bob'"), "{refused}");
-        assert_eq!(id(&hex::encode([5; 32])).unwrap(), vec![5; 32]);
-        for text in ["", "05", "zz"] {
-            assert!(id(text).unwrap_err().message().contains("64 hexadecimal"));
-        }
-    }
 }

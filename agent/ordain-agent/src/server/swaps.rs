@@ -1,4 +1,4 @@
-//! The service `ordain.agent.v1.Swaps`: payment channels over two ordering channels.
+//! The service `ordain.agent.v1.Swaps`: payment channels that span two ordering channels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use tonic::{Request, Response, Status};
 
 use super::channels::{Channel, Channels};
 use super::contracts::millis;
+use super::parse::id;
 use super::receipts;
-use super::service::id;
 use crate::api::v1::{self, Done, swaps_server};
 use crate::format::short;
 use crate::refusal::failed;
@@ -24,7 +24,7 @@ pub(super) struct Service {
 impl Service {
     fn swaps(&self) -> Result<&Swaps, Status> {
         let swaps = self.channels.swaps.as_ref();
-        swaps.ok_or_else(|| failed("the agent follows no channel"))
+        swaps.ok_or_else(|| failed("the agent is not following any channel"))
     }
 
     /// Adds the receipts of both ordering channels of the swap channel `id`.
@@ -64,7 +64,7 @@ impl swaps_server::Swaps for Service {
     async fn offer_exchange(&self, request: Request<v1::OfferExchangeRequest>) -> Answer<Done> {
         let request = request.into_inner();
         if request.valid_for_ms == 0 {
-            return Err(Status::invalid_argument("valid_for_ms has to be above 0"));
+            return Err(Status::invalid_argument("valid_for_ms must be greater than 0"));
         }
         let (id, exchange) = (id(&request.id)?, read_exchange(request.exchange)?);
         let valid_for = Duration::from_millis(request.valid_for_ms);
@@ -85,7 +85,8 @@ impl swaps_server::Swaps for Service {
         let withdrawn = self.swaps()?.withdraw(&id(&request.get_ref().id)?).await;
         if matches!(withdrawn, Ok(false)) {
             return Err(Status::not_found(
-                "this member has no offer there: it has ended, or the partner has accepted it",
+                "this member has no pending offer in the swap channel: the offer has expired, or the partner \
+                 has accepted it",
             ));
         }
         done(withdrawn.map(drop))
@@ -101,7 +102,8 @@ impl swaps_server::Swaps for Service {
     }
 }
 
-/// What keeps the swap channels from going on that have their first half on this ordering channel.
+/// Returns warnings for blocked swap channels. Each is reported on the first of its ordering channels that the agent
+/// follows.
 pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
     let all = channels.swaps.iter().flat_map(Swaps::list);
     let warnings = all.filter_map(|info| {
@@ -118,7 +120,8 @@ pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
             info.trouble?
         );
         let next =
-            "it goes on by itself when that is mended; ordain-agent swap close ends it without the partner";
+            "the swap channel resumes automatically once the cause is fixed; to close it unilaterally, run \
+             ordain-agent swap close";
         Some(Finding::warning(format!("channel {name}"), what, next))
     });
     warnings.collect()
@@ -149,7 +152,8 @@ fn read_amount(amount: v1::SwapAmount) -> Amount {
 fn read_exchange(exchange: Option<v1::SwapExchange>) -> Result<Exchange, Status> {
     let v1::SwapExchange { give, get } = exchange.unwrap_or_default();
     let both = give.map(read_amount).zip(get.map(read_amount));
-    let (give, get) = both.ok_or_else(|| Status::invalid_argument("an exchange needs `give` and `get`"))?;
+    let (give, get) =
+        both.ok_or_else(|| Status::invalid_argument("an exchange requires both `give` and `get`"))?;
     Ok(Exchange { give, get })
 }
 

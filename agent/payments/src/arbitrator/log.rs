@@ -2,9 +2,9 @@
 //!
 //! | key | record |
 //! |---|---|
-//! | `arb/{payment channel}state/{number}` | that this state was entered |
-//! | `arb/{payment channel}locks` | [`CommitSet`]: the hash locks of the state that stands in the dispute |
-//! | `arb/{payment channel}open/{resolver}` | a contract that has not ended |
+//! | `arb/{payment channel}state/{number}` | marker that this state was entered |
+//! | `arb/{payment channel}locks` | [`CommitSet`]: the hash locks of the state registered in the dispute |
+//! | `arb/{payment channel}open/{resolver}` | an unresolved contract |
 
 use std::collections::BTreeSet;
 
@@ -12,30 +12,19 @@ use async_trait::async_trait;
 use prost::Message as _;
 
 use super::ArbitratorState;
-use super::resolver::ContractResolver;
+use super::contract_resolver::ContractResolver;
+use super::error::LogError;
 pub use crate::wire::arbitrator::CommitSet;
-use state::fold::state::{Record, after_prefix};
-use state::fold::{Source as _, Writes};
+use state::fold::Writes;
+use state::fold::state::Record;
 use state::modules::settlement::states::Id;
-use state::store::{Store, StoreError};
+use state::store::Store;
 
 const RECORDS: &[u8] = b"arb/";
 const ID_BYTES: usize = 32;
 const STATE: &[u8] = b"state/";
 const LOCKS: &[u8] = b"locks";
 const OPEN: &[u8] = b"open/";
-
-/// Why a log cannot be read or written.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum LogError {
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// A record of an unknown format.
-    #[error(
-        "a record about the end of a payment channel cannot be read; run the version of the program that wrote it"
-    )]
-    Unreadable,
-}
 
 /// The log of one payment channel. Each write is atomic, and durable when it returns.
 #[async_trait]
@@ -45,7 +34,7 @@ pub trait ArbitratorLog: Send + Sync {
     /// Whether a state was ever entered.
     fn has_entered(&self, state: ArbitratorState) -> Result<bool, LogError>;
     async fn commit_state(&self, state: ArbitratorState) -> Result<(), LogError>;
-    /// Replaces all contracts by those of a dispute.
+    /// Replaces all contracts with those of a dispute.
     async fn log_close(
         &self,
         locks: &CommitSet,
@@ -79,14 +68,8 @@ impl StoreLog {
     }
 
     fn scan(&self, area: &[u8]) -> Result<Vec<Record>, LogError> {
-        let prefix = self.key(&[area]);
-        scan(&self.store, &prefix)
+        Ok(self.store.scan_prefix(&self.key(&[area]))?)
     }
-}
-
-fn scan(store: &Store, prefix: &[u8]) -> Result<Vec<Record>, LogError> {
-    let records = store.view()?.scan(prefix, &after_prefix(prefix), usize::MAX);
-    Ok(records.map_err(|error| store.error(error.to_string()))?)
 }
 
 #[async_trait]
@@ -101,8 +84,7 @@ impl ArbitratorLog for StoreLog {
     }
 
     fn has_entered(&self, state: ArbitratorState) -> Result<bool, LogError> {
-        let record = self.store.view()?.get(&self.key(&[STATE, &[number(state)]]));
-        let record = record.map_err(|error| self.store.error(error.to_string()))?;
+        let record = self.store.get(&self.key(&[STATE, &[number(state)]]))?;
         Ok(record.is_some())
     }
 
@@ -127,8 +109,7 @@ impl ArbitratorLog for StoreLog {
     }
 
     fn fetch_commit_set(&self) -> Result<Option<CommitSet>, LogError> {
-        let record = self.store.view()?.get(&self.key(&[LOCKS]));
-        let record = record.map_err(|error| self.store.error(error.to_string()))?;
+        let record = self.store.get(&self.key(&[LOCKS]))?;
         let locks = record.map(|value| CommitSet::decode(&value[..]));
         locks.transpose().map_err(|_| LogError::Unreadable)
     }
@@ -140,7 +121,7 @@ impl ArbitratorLog for StoreLog {
 
     async fn swap_contract(&self, old: &[u8], new: &dyn ContractResolver) -> Result<(), LogError> {
         let mut writes = Writes::from([(self.key(&[OPEN, old]), None)]);
-        // Inserted last, since both may have the same key.
+        // Insert the new resolver last, because the old and new resolvers may have the same key.
         writes.insert(self.key(&[OPEN, &new.resolver_key()]), Some(new.encode()));
         Ok(self.store.write(writes).await?)
     }
@@ -171,7 +152,7 @@ fn number(state: ArbitratorState) -> u8 {
 
 /// The payment channels that have a log.
 pub(super) fn on_record(store: &Store) -> Result<BTreeSet<Id>, LogError> {
-    let records = scan(store, RECORDS)?;
+    let records = store.scan_prefix(RECORDS)?;
     Ok(records.iter().filter_map(|(key, _)| id(key)).collect())
 }
 

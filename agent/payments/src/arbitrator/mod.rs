@@ -1,33 +1,37 @@
-//! The arbitrator of a member: it decides when to close a payment channel, and resolves each of its contracts, across
-//! restarts.
+//! A member's arbitrator decides when to close a payment channel and resolves each of its contracts, across restarts.
 //!
 //! ```text
 //! Payments ──signals, orders──> ChainArbitrator ──> ChannelArbitrator, one for each payment channel
-//!                                                     │ └─ ChainWatcher: how the ordering channel has it
+//!                                                     │ └─ ChainWatcher: the status on the ordering channel
 //!                                                     ├─ ArbitratorLog: each step, before it takes effect
 //!                                                     └─ ContractResolver, one for each contract ──> Submitter
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `channel` | the task of one payment channel |
-//! | `machine`, `contract`, `decisions` | what comes next: pure |
-//! | `watcher` | what the ordering channel says |
-//! | `log` | what must last |
-//! | `resolver`, `submissions` | what is done about contracts, and sent |
-//! | `clock`, `times` | who is woken when |
-//! | `overview` | what is open, for people |
-//! | `history` | how payment channels have ended |
+//! | `machine`, `contract`, `decisions` | pure functions that choose the next action |
+//! | `watcher` | the status on the ordering channel |
+//! | `log` | durable state |
+//! | `contract_resolver`, `resolver`, `drive` | the resolver trait, its built-in implementation, and the loop that runs one |
+//! | `submissions` | pending messages |
+//! | `error` | errors of logs and resolvers |
+//! | `clock`, `times` | wake-ups and time limits |
+//! | `overview` | open contracts, for display |
+//! | `history` | records of closed payment channels |
 //! | `swap` | one ledger's half of a swap channel |
-//! | `extensions` | resolvers and logs of other programs |
+//! | `extensions` | custom resolvers and logs |
 //!
-//! It does not talk to partners: preimages come from [`Preimages`], and [`Payments`] settles and cancels locks. Source:
-//! `docs/spec/services.md` §6.
+//! The arbitrator does not communicate with partners: preimages come from [`Preimages`], and [`Payments`] settles and
+//! cancels locks. See `docs/spec/services.md` §6.
 
 mod channel;
 mod clock;
 mod contract;
+mod contract_resolver;
 mod decisions;
+mod drive;
+mod error;
 mod extensions;
 mod history;
 mod log;
@@ -65,53 +69,54 @@ pub use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, Contrac
 /// For implementations of [`ContractResolver`] and [`ArbitratorLog`].
 pub use async_trait::async_trait;
 pub use clock::{Alarm, BeatStream};
-#[allow(deprecated, reason = "earlier names stay")]
+#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
 pub use contract::{ChannelStatus, Standing};
+pub use contract_resolver::ContractResolver;
+pub use error::{LogError, ResolverError};
 pub use extensions::{DisputedChannel, Extensions, LogStorage, ResolverFactory};
 pub use history::{CLOSED_KEPT, CloseHistory};
-pub use log::{ArbitratorLog, CommitSet, LogError, StoreLog};
+pub use log::{ArbitratorLog, CommitSet, StoreLog};
 pub use machine::ArbitratorState;
 pub use overview::OpenContract;
-pub use resolver::{Checkpoint, ContractResolver, ResolverError, ResolverKit, decode_resolver};
+pub use resolver::{Checkpoint, ResolverKit, decode_resolver};
 pub use watcher::{CloseEvent, StateReader};
 
-/// Queue of one payment channel's task.
+/// Capacity of the command queue of a payment channel's task.
 const ORDERS_MAX: usize = 16;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ArbError {
-    /// Unknown, or resolved already.
-    #[error("there is no such payment channel, or all of its money is paid out")]
+    /// The payment channel is unknown or already resolved.
+    #[error("the payment channel does not exist or has been fully paid out")]
     Unknown,
-    /// It is being closed already.
-    #[error("the payment channel is being closed already")]
+    #[error("the payment channel is already being closed")]
     AlreadyClosed,
-    /// An error of the payment channel.
+    /// A payment channel operation failed.
     #[error(transparent)]
     Payment(#[from] PaymentError),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Cancelled by the caller. What was durable by then stays.
-    #[error("the call was ended by its caller")]
+    /// Cancelled by the caller. Progress that is already durable is kept.
+    #[error("the call was cancelled by the caller")]
     Cancelled,
 }
 
-/// What an arbitrator needs of the member's payment channels.
+/// The arbitrator's interface to the member's payment channels.
 #[async_trait]
 pub trait PaymentChannels: Send + Sync {
-    /// All that are not closed and paid out.
+    /// Returns the IDs of all payment channels that have not been paid out.
     fn ids(&self) -> Vec<Id>;
-    /// Changes when one is added or removed.
+    /// Returns a receiver that is notified when a payment channel is added or removed.
     fn opened(&self) -> watch::Receiver<u64>;
-    /// Subscribes to the states of one.
+    /// Subscribes to the states of a payment channel.
     fn family(&self, id: &Id) -> Option<watch::Receiver<Arc<Family>>>;
     /// Stops signing and accepting states.
     async fn stop_signing(&self, id: &Id) -> Result<Arc<Family>, PaymentError>;
     /// Whether an incoming lock with this hash is in a state that may be enforced.
     fn has_incoming(&self, hash: &Hash) -> bool;
-    /// What people call the partner, for the history.
+    /// Returns the partner's display name, for the history.
     fn partner_name(&self, _id: &Id) -> Option<String> {
         None
     }
@@ -158,11 +163,12 @@ pub struct Parts {
     pub payments: Arc<dyn PaymentChannels>,
 }
 
-/// Oversees all payment channels and swap channels of a member that are not fully resolved. Cheap to clone.
+/// Supervises all of a member's payment channels and swap channels that are not fully resolved. Cheap to clone.
 #[derive(Clone)]
 pub struct ChainArbitrator(Arc<Shared>);
 
-/// For the member's payments, which the arbitrator owns.
+/// A weak reference to the arbitrator. `Payments` cannot hold a strong reference, because the arbitrator owns
+/// `Payments`.
 #[derive(Clone, Default)]
 pub(crate) struct WeakArbitrator(Weak<Shared>);
 
@@ -177,7 +183,7 @@ struct Shared {
     extensions: Extensions,
     history: CloseHistory,
     clock: BeatStream,
-    /// None if it is resolved but still listed by the member.
+    /// `None` marks a payment channel that is resolved but still listed by the member.
     channels: Mutex<BTreeMap<Id, Option<Handle>>>,
 }
 
@@ -189,12 +195,12 @@ struct Handle {
 }
 
 impl ChainArbitrator {
-    /// Idle until [`start`](Self::start) is called.
+    /// Creates an arbitrator, which is idle until [`start`](Self::start) is called.
     pub fn new(parts: Parts) -> Self {
         Self::with_extensions(parts, Extensions::default())
     }
 
-    /// The same with resolvers or logs of the program's own.
+    /// Creates an arbitrator with custom resolvers or logs.
     pub fn with_extensions(parts: Parts, extensions: Extensions) -> Self {
         let clock = BeatStream::new(parts.preimages.clone());
         Self(Arc::new(Shared {
@@ -206,8 +212,8 @@ impl ChainArbitrator {
         }))
     }
 
-    /// Starts overseeing all payment channels, including those that were being closed before a restart. To be called
-    /// once, on a runtime.
+    /// Starts supervising all payment channels, including those that were being closed before a restart. Must be called
+    /// once, within a runtime.
     pub async fn start(&self, ct: Ct) -> Result<(), ArbError> {
         let begun = ct.run_until_cancelled(async { self.begin() }).await;
         begun.unwrap_or(Err(ArbError::Cancelled))
@@ -217,16 +223,16 @@ impl ChainArbitrator {
         let parts = &self.0.parts;
         let position = parts.replica.position();
         let next = position.borrow().next_event;
-        let telling = self.0.clock.clone().follow(parts.replica.clone(), position, next);
-        parts.life.spawn(telling);
+        let task = self.0.clock.clone().follow(parts.replica.clone(), position, next);
+        parts.life.spawn(task);
         let opened = parts.payments.opened();
         for id in self.0.extensions.on_record(parts)? {
-            // Swap channels start later, when both of their ledgers run.
+            // Swap channels start later, once both of their ledgers are running.
             if !crate::swaps::has_record(&parts.store, &id, parts.key.account())? {
-                self.oversee(id);
+                self.supervise(id);
             }
         }
-        self.oversee_all();
+        self.supervise_all();
         parts.life.spawn(self.clone().follow(opened));
         Ok(())
     }
@@ -234,21 +240,21 @@ impl ChainArbitrator {
     /// Adds payment channels that are opened later.
     async fn follow(self, mut opened: watch::Receiver<u64>) {
         while opened.changed().await.is_ok() {
-            self.oversee_all();
+            self.supervise_all();
         }
     }
 
     /// Adds all payment channels of the member.
-    fn oversee_all(&self) {
+    fn supervise_all(&self) {
         let ids: BTreeSet<_> = self.0.parts.payments.ids().into_iter().collect();
         let is_left = |id: &Id, handle: &mut Option<Handle>| handle.is_some() || ids.contains(id);
         self.0.channels.lock().retain(is_left);
         for id in ids {
-            self.oversee(id);
+            self.supervise(id);
         }
     }
 
-    fn oversee(&self, id: Id) {
+    fn supervise(&self, id: Id) {
         let mut channels = self.0.channels.lock();
         if channels.contains_key(&id) {
             return;
@@ -258,8 +264,8 @@ impl ChainArbitrator {
         self.0.parts.life.spawn(Box::new(arbitrator).run());
     }
 
-    /// Oversees this ordering channel's half of a swap channel. Returns when it is resolved.
-    pub(crate) async fn oversee_swap(&self, swap: Box<dyn SwapHalf>) {
+    /// Supervises this ordering channel's half of a swap channel until it is resolved.
+    pub(crate) async fn supervise_swap(&self, swap: Box<dyn SwapHalf>) {
         let id = swap.status().agreement.id().clone();
         let (arbitrator, handle) = self.new_task(&id, true);
         self.0.channels.lock().insert(id.clone(), Some(handle));
@@ -270,8 +276,9 @@ impl ChainArbitrator {
     fn new_task(&self, id: &Id, is_swap: bool) -> (ChannelArbitrator, Handle) {
         let signals = self.0.parts.payments.family(id);
         let (orders, inbox) = mpsc::channel(ORDERS_MAX);
-        let (telling, events) = watch::channel(Vec::new());
-        let arbitrator = ChannelArbitrator::new(id.clone(), Arc::clone(&self.0), signals, inbox, telling);
+        let (event_sender, events) = watch::channel(Vec::new());
+        let arbitrator =
+            ChannelArbitrator::new(id.clone(), Arc::clone(&self.0), signals, inbox, event_sender);
         (
             arbitrator,
             Handle {
@@ -286,7 +293,7 @@ impl ChainArbitrator {
         WeakArbitrator(Arc::downgrade(&self.0))
     }
 
-    /// Starts overseeing a payment channel. Returns after the first check.
+    /// Starts supervising a payment channel. Returns after the first check.
     pub async fn watch_new_channel(&self, id: Id) -> Result<(), ArbError> {
         self.order(&id, Command::Look).await
     }
@@ -296,7 +303,8 @@ impl ChainArbitrator {
         self.order(&id, Command::Close).await
     }
 
-    /// Reports a final state with both signatures. Optional: the arbitrator finds it a little later by itself.
+    /// Reports that both members have signed a final state. This call is optional, because the arbitrator soon detects
+    /// the final state automatically.
     pub async fn notify_cooperative_close(&self, id: Id) -> Result<(), ArbError> {
         self.order(&id, Command::Look).await
     }
@@ -310,18 +318,18 @@ impl ChainArbitrator {
         self.order(&id, Command::Signals(signals)).await
     }
 
-    /// Declares a payment channel resolved. It is removed, and [`ArbError::Unknown`] afterwards.
+    /// Marks a payment channel as resolved and removes it. Later calls return [`ArbError::Unknown`].
     pub async fn resolve_contract(&self, id: Id) -> Result<(), ArbError> {
         self.order(&id, Command::Resolve).await
     }
 
-    /// Past and new events of closing a payment channel. Ends with [`CloseEvent::Resolved`].
+    /// Streams the past and future close events of a payment channel. Ends with [`CloseEvent::Resolved`].
     pub fn subscribe_channel_events(&self, id: &Id) -> Result<BoxStream<'static, CloseEvent>, ArbError> {
         let events = self.find(id, |handle| handle.events.clone())?;
         let events = stream::unfold((events, 0), |(mut events, next)| async move {
             let event = {
-                let told = events.wait_for(|told| told.len() > next).await.ok()?;
-                told.get(next).cloned()
+                let emitted = events.wait_for(|emitted| emitted.len() > next).await.ok()?;
+                emitted.get(next).cloned()
             };
             Some((event?, (events, next + 1)))
         });
@@ -352,7 +360,8 @@ impl ChainArbitrator {
         Ok(contracts)
     }
 
-    /// How payment channels have ended. A payment channel is there as resolved before [`CloseEvent::Resolved`] is told.
+    /// Returns the history of closed payment channels. A record is marked resolved before [`CloseEvent::Resolved`] is
+    /// emitted.
     pub fn history(&self) -> &CloseHistory {
         &self.0.history
     }
@@ -369,7 +378,7 @@ impl ChainArbitrator {
 
     fn find<T>(&self, id: &Id, get: impl FnOnce(&Handle) -> T) -> Result<T, ArbError> {
         if self.0.parts.payments.family(id).is_some() {
-            self.oversee(id.clone()); // it may have been opened a moment ago
+            self.supervise(id.clone()); // it may have just been opened
         }
         let channels = self.0.channels.lock();
         let handle = channels.get(id).and_then(Option::as_ref);

@@ -25,7 +25,7 @@ pub(super) struct Informer<M> {
     pub(super) params: Params,
     pub(super) partner: Option<Account>,
     pub(super) wanted: watch::Receiver<WantedStates>,
-    /// Of all guards; this guard's is at `index`.
+    /// The statuses of all guards. This guard's status is at `index`.
     pub(super) statuses: watch::Sender<Vec<GuardStatus>>,
     pub(super) index: usize,
 }
@@ -42,7 +42,7 @@ impl<M: GuardedMember> Informer<M> {
                 let (id, guard) = (hex::encode(channel_id(&self.params)), self.guard.name());
                 tracing::warn!("payment channel {id} is not guarded by {guard}: {error}");
             }
-            // Neither is a confirmation: the guard has another state, which is read immediately.
+            // Both errors mean that the guard has a different state, so read the guard's state immediately.
             let differs = matches!(error, PublishError::Stale | PublishError::Conflict);
             must_compare |= differs;
             if !differs || logged.as_ref() == Some(&error) {
@@ -85,18 +85,18 @@ impl<M: GuardedMember> Informer<M> {
     /// Returns Ok when the payment channel is closed.
     async fn inform(&mut self) -> Result<(), PublishError> {
         let (guard, params) = (&self.guard, &self.params);
-        // Watching starts with version 0, which a guard accepts even while it can confirm nothing.
+        // Start watching with version 0, which a guard accepts even while it cannot confirm updates.
         let first = |sub: Option<Sub>| SignedState {
             params: params.clone(),
             sub,
             state: None,
         };
-        let mut told = WantedStates::default();
+        let mut sent = WantedStates::default();
         let ledger = start(guard, first(None)).await?;
         let mut subs: BTreeMap<Id, StatesPub> = BTreeMap::new();
         loop {
             let news = self.wanted.borrow_and_update().clone();
-            // A guard stores and uses even what it refuses to confirm, so it gets the rest too.
+            // A guard stores and uses updates even if it refuses to confirm them, so send the remaining updates too.
             let mut confirmed = Ok(());
             let mut note = |result| match result {
                 Err(PublishError::Failed(_)) => {
@@ -105,19 +105,19 @@ impl<M: GuardedMember> Informer<M> {
                 }
                 _ => result,
             };
-            if let Some(state) = news.ledger.clone().filter(|_| news.ledger != told.ledger) {
+            if let Some(state) = news.ledger.clone().filter(|_| news.ledger != sent.ledger) {
                 note(ledger.publish(Ct::new(), state).await)?;
             }
-            for preimage in news.preimages.difference(&told.preimages) {
+            for preimage in news.preimages.difference(&sent.preimages) {
                 note(ledger.preimage(Ct::new(), *preimage).await)?;
             }
             for (id, shown) in news
                 .subs
                 .iter()
-                .filter(|(id, shown)| told.subs.get(*id) != Some(*shown))
+                .filter(|(id, shown)| sent.subs.get(*id) != Some(*shown))
             {
                 let Some(state) = shown.state.clone() else {
-                    continue; // version 0, which stands anyway
+                    continue; // version 0 needs no publishing
                 };
                 if !subs.contains_key(id) {
                     subs.insert(id.clone(), start(guard, first(shown.sub.clone())).await?);
@@ -132,10 +132,10 @@ impl<M: GuardedMember> Informer<M> {
                 .collect();
             for id in settled {
                 subs.remove(&id);
-                let _ = guard.stop_watching(Ct::new(), id).await; // it may have stopped that before a break
+                let _ = guard.stop_watching(Ct::new(), id).await; // it may have been stopped before a reconnect
             }
             self.update(|status| status.known = news.number);
-            told = news;
+            sent = news;
             if self.wanted.changed().await.is_err() {
                 return Ok(());
             }
@@ -143,7 +143,8 @@ impl<M: GuardedMember> Informer<M> {
     }
 }
 
-/// Whether a guard has a state with both signatures that is newer than the member's, or differs in the same version.
+/// Returns whether the guard has a fully signed state that is newer than the member's, or has the same version but
+/// different content.
 fn has_unknown_state(params: &Params, own: &WantedStates, kept: &Watched) -> bool {
     let id = channel_id(params);
     let read_ledger = |signed: &Signed| canonical(&signed.body).filter(|state: &LedgerState| state.id == id);

@@ -1,10 +1,10 @@
 //! Applies requests to a state. Both members compute this, so the results must be equal.
 //!
-//! | change | wanted by | does |
+//! | change | requested by | effect |
 //! |---|---|---|
 //! | pay | payer | moves money |
-//! | add, settle, cancel a lock | payer; whom it pays; whom it pays | locks money under a hash, gives it to one of the two |
-//! | open, settle a sub-channel | either | takes its balances out, and puts its newest ones back |
+//! | add, settle, cancel a lock | payer; recipient; recipient | locks funds under a hash, or releases them to one party |
+//! | open, settle a sub-channel | either | moves funds into the sub-channel, or returns its latest balances |
 //! | finish | either | makes the state final, with nothing locked |
 
 use std::iter::zip;
@@ -17,17 +17,17 @@ use crate::wire::payments::{AddLock, OpenSub, Request, SettleSub, Verdict};
 use state::modules::settlement::states::{HASH_BYTES, LOCKS_MAX, SUBS_MAX, other};
 use state::wire::settlement::{Balances, LedgerState, Lock, Part, Sub};
 
-/// Longest reference of a payment.
+/// Maximum length of a payment reference.
 const REFERENCE_BYTES_MAX: usize = 64;
-/// Longest reason for cancelling a lock.
+/// Maximum length of the reason for cancelling a lock.
 pub(crate) const REASON_BYTES_MAX: usize = 200;
-/// Most hops behind the next one.
+/// Maximum number of hops after the next one.
 pub(crate) const ROUTE_MAX: usize = 8;
-/// Longest name of a member on a route; an account has as many digits.
+/// Maximum length of a member name in a route, which is the length of an account in hexadecimal.
 pub(crate) const NAME_BYTES_MAX: usize = 64;
 
 impl Request {
-    /// Whether it has no effect.
+    /// Returns whether the request is skipped and has no effect.
     pub fn is_refused(&self) -> bool {
         self.verdict() != Verdict::Good
     }
@@ -35,7 +35,7 @@ impl Request {
 
 /// Whether a change is valid in a payment channel with this number of assets.
 pub(super) fn is_well_formed(change: &Change, assets: usize) -> bool {
-    let is_asset = |place: u32| (place as usize) < assets;
+    let is_asset = |index: u32| (index as usize) < assets;
     match change {
         Change::Pay(pay) => {
             pay.amount > 0 && is_asset(pay.asset) && pay.reference.len() <= REFERENCE_BYTES_MAX
@@ -61,7 +61,7 @@ pub(super) fn is_well_formed(change: &Change, assets: usize) -> bool {
     }
 }
 
-/// The hash of the lock that a change is about.
+/// Returns the hash of the lock that a change refers to.
 pub fn hash_of(change: &Change) -> Option<Hash> {
     match change {
         Change::AddLock(lock) => Hash::try_from(&lock.hash[..]).ok(),
@@ -71,7 +71,7 @@ pub fn hash_of(change: &Change) -> Option<Hash> {
     }
 }
 
-/// Whether a state with this request has no others. Such a state is never voided.
+/// Returns whether this request must be the only one in its state. Such a state is never voided.
 pub(super) fn is_alone(request: &Request) -> bool {
     let change = request.change.as_ref().filter(|_| !request.is_refused());
     matches!(change, Some(Change::Finish(_) | Change::SettleSub(_)))
@@ -91,7 +91,7 @@ pub(super) fn done(state: &LedgerState, part: Part) -> u64 {
     }
 }
 
-/// Counts a request in a state. None if an earlier one is missing.
+/// Advances the state's request counter. Returns `None` if an earlier request is missing.
 pub(super) fn count(state: &mut LedgerState, request: &Request) -> Option<()> {
     let done = match Part::try_from(request.part).ok()? {
         Part::Leader => &mut state.leader_done,
@@ -100,7 +100,7 @@ pub(super) fn count(state: &mut LedgerState, request: &Request) -> Option<()> {
     (request.number == *done + 1).then(|| *done = request.number)
 }
 
-/// The state after `complete` with these requests. None if they do not apply.
+/// Returns the state that results from applying the requests to `complete`, or `None` if they cannot be applied.
 pub fn next_state(complete: &LedgerState, requests: &[Request]) -> Option<LedgerState> {
     let mut next = complete.clone();
     next.version += 1;
@@ -174,16 +174,16 @@ fn add_lock(state: &mut LedgerState, from: Part, lock: &AddLock) -> Result<(), V
     Ok(())
 }
 
-/// Settles or cancels a lock, which only its receiver can request.
+/// Settles or cancels a lock. Only the lock's recipient can request either.
 fn end_lock(state: &mut LedgerState, request: &Request) -> Result<(), Verdict> {
     let change = request.change.as_ref().ok_or(Verdict::Bad)?;
     let hash = hash_of(change).ok_or(Verdict::Bad)?;
     let payer = other(request.part());
     let mut locks = state.locks.iter();
-    let place = locks.position(|lock| lock.hash == hash[..] && lock.from() == payer);
-    let place = place.ok_or(Verdict::Unknown)?;
+    let index = locks.position(|lock| lock.hash == hash[..] && lock.from() == payer);
+    let index = index.ok_or(Verdict::Unknown)?;
     let balances = state.balances.as_mut().ok_or(Verdict::Bad)?;
-    let lock = state.locks.remove(place);
+    let lock = state.locks.remove(index);
     let to = match change {
         Change::SettleLock(_) => request.part(),
         _ => payer,
@@ -207,20 +207,20 @@ fn open_sub(state: &mut LedgerState, request: &Request, open: &OpenSub) -> Resul
 }
 
 fn settle_sub(state: &mut LedgerState, settle: &SettleSub) -> Result<(), Verdict> {
-    let place = state.subs.iter().position(|sub| sub.nonce == settle.nonce);
-    let place = place.ok_or(Verdict::Unknown)?;
+    let index = state.subs.iter().position(|sub| sub.nonce == settle.nonce);
+    let index = index.ok_or(Verdict::Unknown)?;
     let sums = |balances: &Option<Balances>| balances.as_ref().and_then(Balances::sums);
     let last = settle.last.as_ref().ok_or(Verdict::Bad)?;
-    if sums(&settle.last) != sums(&state.subs[place].first) {
+    if sums(&settle.last) != sums(&state.subs[index].first) {
         return Err(Verdict::Bad);
     }
     let balances = state.balances.as_mut().ok_or(Verdict::Bad)?;
     *balances = combine(balances, last, u64::checked_add).ok_or(Verdict::Bad)?;
-    state.subs.remove(place);
+    state.subs.remove(index);
     Ok(())
 }
 
-/// Combines amounts in pairs. None if one of them fails.
+/// Combines amounts pairwise. Returns `None` if any operation fails.
 fn combine(
     balances: &Balances,
     others: &Balances,

@@ -1,37 +1,42 @@
 //! Removes preimages and invoices that are no longer needed, and receipts after two years.
 //!
 //! ```text
-//! an invoice ends ───────┐
-//! a preimage is learnt ──┴──> no new lock with the hash ──8 days──> all have expired, and none stands: forgotten
+//! an invoice expires ────┐
+//! a preimage is learnt ──┴──> no new lock with the hash ──8 days──> all locks expired and removed: deleted
 //! ```
 //!
-//! Until its expiry, an old state with a lock may be submitted, and the preimage is worth money. Afterwards only a
-//! reveal in time counts.
+//! Until a lock expires, an old state containing it can be submitted, so the preimage can still claim funds. After the
+//! expiry, only an earlier reveal matters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{LOCK_TIME_MAX, invoice_key};
+use prost::Message as _;
+
+use super::{MAX_LOCK_LIFETIME, invoice_key};
 use crate::Payments;
 use crate::preimages::{Hash, Preimage, hash};
 use state::fold::state::{Record, after_prefix};
-use state::fold::{Source as _, StateTx, Writes, beats, key};
+use state::fold::{StateTx, Writes, beats, key};
 use state::modules::{clock, setup};
 use state::store::StoreError;
 
-/// Index of hashes by the beat from which on they get no new locks: `forget/{beat}{hash}`.
+/// Index of hashes by the first beat at which they can get no new locks: `forget/{beat}{hash}`.
 const UNUSED: &[u8] = b"forget/";
-/// How long they are kept after that beat: longer than any lock lasts, even one that was signed while the preimage was
-/// written.
-const RETENTION: Duration = LOCK_TIME_MAX.saturating_add(Duration::from_hours(24));
-/// How much longer receipts are kept. A receipt keeps the member from paying an invoice twice, and is its proof of payment.
+/// Placeholder beat for index entries written while the replica's beat may have been stale, such as during a rebuild.
+/// The value of such an entry is the additional retention in seconds.
+const UNDATED: u64 = u64::MAX;
+/// Retention after the indexed beat. Longer than the lifetime of any lock, including one signed while the preimage was
+/// being written.
+const RETENTION: Duration = MAX_LOCK_LIFETIME.saturating_add(Duration::from_hours(24));
+/// Additional retention for receipts. A receipt prevents paying an invoice twice and serves as proof of payment.
 const RECEIPT_RETENTION: Duration = Duration::from_hours(2 * 366 * 24);
-/// Key that exists once the receipts of earlier versions are in the index.
+/// Marker key, written once the receipts of earlier versions have been indexed.
 const RECEIPTS_INDEXED: &[u8] = b"receipts indexed";
-/// Hashes removed in one write.
-const TOGETHER_MAX: usize = 1000;
+/// Maximum number of hashes removed per write.
+const MAX_BATCH_SIZE: usize = 1000;
 
-/// Index key of a hash that gets no new locks from `beat` on.
+/// Returns the index key of a hash that gets no new locks starting at `beat`.
 pub(super) fn unused_key(beat: u64, hash: &[u8]) -> Vec<u8> {
     key(&[UNUSED, &beat.to_be_bytes(), hash])
 }
@@ -40,43 +45,65 @@ impl Payments {
     /// Stores a preimage for as long as it may be needed.
     pub(crate) async fn learn(&self, preimage: Preimage) -> Result<(), StoreError> {
         let hash = hash(&preimage);
-        let entry = |beat| Writes::from([(unused_key(beat, &hash), Some(Vec::new()))]);
         // Without an incoming lock the preimage is the receipt of this member's own payment.
         if self.has_incoming(&hash) {
-            let now = self.0.replica.position().borrow().beat;
-            self.0.preimages.learn_with(preimage, entry(now)).await?;
+            let entry = self.index_entry(&hash, Duration::ZERO);
+            self.0.preimages.learn_with(preimage, entry).await?;
         } else {
-            let writes = entry(self.receipt_expiry()?);
-            self.0.preimages.store_receipt(preimage, writes).await?;
+            let entry = self.index_entry(&hash, RECEIPT_RETENTION);
+            self.0.preimages.store_receipt(preimage, entry).await?;
         }
-        self.0.locks.look_again(&hash);
+        self.0.locks.recheck(&hash);
         Ok(())
     }
 
-    fn receipt_expiry(&self) -> Result<u64, StoreError> {
-        let expiry =
-            |state: &StateTx<'_>| clock::beat(state) + beats(&setup::current(state), RECEIPT_RETENTION);
-        self.0.replica.read(expiry)
+    /// Returns the index entry for a hash whose retention is [`RETENTION`] plus `extra`. Storing a preimage must not
+    /// wait for the gate.
+    fn index_entry(&self, hash: &Hash, extra: Duration) -> Writes {
+        let (beat, value) = match self.gate().check().map(|_current| self.beat_after(extra)) {
+            Ok(Ok(beat)) => (beat, Vec::new()),
+            _ => (UNDATED, extra.as_secs().encode_to_vec()),
+        };
+        Writes::from([(unused_key(beat, hash), Some(value))])
+    }
+
+    fn beat_after(&self, duration: Duration) -> Result<u64, StoreError> {
+        let beat = |state: &StateTx<'_>| clock::beat(state) + beats(&setup::current(state), duration);
+        self.0.replica.read(beat)
+    }
+
+    /// Starts the retention of undated entries once the replica has the newest beat.
+    async fn date_entries(&self) -> Result<(), StoreError> {
+        let (store, prefix) = (&self.0.store, unused_key(UNDATED, &[]));
+        let undated = store.scan(&prefix, &after_prefix(&prefix), MAX_BATCH_SIZE)?;
+        if undated.is_empty() {
+            return Ok(());
+        }
+        self.gate().synced().await;
+        let mut writes = Writes::new();
+        for (entry, value) in undated {
+            let beat = self.beat_after(Duration::from_secs(store.decode(&entry, &value)?))?;
+            writes.insert(unused_key(beat, &entry[prefix.len()..]), Some(Vec::new()));
+            writes.insert(entry, None);
+        }
+        store.write(writes).await
     }
 
     /// Earlier versions stored receipts among the other preimages, without an index entry. Their retention starts now.
     pub(crate) async fn index_old_receipts(&self) -> Result<(), StoreError> {
         let store = &self.0.store;
-        let scan = |prefix: &[u8]| {
-            let records = store.view()?.scan(prefix, &after_prefix(prefix), usize::MAX);
-            records.map_err(|error| store.error(error.to_string()))
-        };
-        if !scan(RECEIPTS_INDEXED)?.is_empty() || self.0.preimages.list(None, 1)?.is_empty() {
+        if store.get(RECEIPTS_INDEXED)?.is_some() || self.0.preimages.list(None, 1)?.is_empty() {
             return Ok(());
         }
         self.gate().opened().await;
-        let indexed: BTreeSet<Hash> = scan(UNUSED)?
+        let indexed: BTreeSet<Hash> = store
+            .scan_prefix(UNUSED)?
             .iter()
             .filter_map(|(entry, _)| entry.last_chunk().copied())
             .collect();
-        let (expiry, mut after) = (self.receipt_expiry()?, None);
+        let (expiry, mut after) = (self.beat_after(RECEIPT_RETENTION)?, None);
         loop {
-            let mut page = self.0.preimages.list(after, TOGETHER_MAX)?;
+            let mut page = self.0.preimages.list(after, MAX_BATCH_SIZE)?;
             let Some(last) = page.last() else {
                 return store
                     .write(Writes::from([(RECEIPTS_INDEXED.to_vec(), Some(Vec::new()))]))
@@ -95,9 +122,9 @@ impl Payments {
     }
 
     /// Removes old entries at each beat.
-    pub(crate) async fn keep_forgetting(self) {
+    pub(crate) async fn run_cleanup(self) {
         if let Err(error) = self.index_old_receipts().await {
-            tracing::warn!("old receipts cannot be indexed; retrying at the next start: {error}");
+            tracing::warn!("cannot index old receipts, retrying at the next start: {error}");
         }
         let mut position = self.0.replica.position();
         let mut now = 0;
@@ -108,13 +135,16 @@ impl Payments {
             };
             now = next;
             if let Err(error) = self.forget_until(now).await {
-                tracing::warn!("old preimages and invoices are removed at the next beat: {error}");
+                tracing::warn!(
+                    "cannot remove old preimages and invoices, retrying at the next beat: {error}"
+                );
             }
         }
     }
 
-    /// Removes entries that are old enough at beat `now`, except for those with a lock.
+    /// Removes entries whose retention has ended by beat `now`, unless they still have a lock.
     pub async fn forget_until(&self, now: u64) -> Result<(), StoreError> {
+        self.date_entries().await?;
         let kept = self
             .0
             .replica
@@ -124,20 +154,19 @@ impl Payments {
         };
         let (mut from, end) = (UNUSED.to_vec(), unused_key(last + 1, &[]));
         loop {
-            let old = self.0.store.view()?.scan(&from, &end, TOGETHER_MAX);
-            let old = old.map_err(|error| self.0.store.error(error.to_string()))?;
+            let old = self.0.store.scan(&from, &end, MAX_BATCH_SIZE)?;
             let Some((newest, _)) = old.last() else {
                 return Ok(());
             };
             from = key(&[&newest[..], &[0]]);
-            // The retention is counted in beats, as expiries are, so a fast clock is no reason to wait.
+            // Retention and expiries are both counted in beats, so there is no need to wait if the clock runs fast.
             self.gate().synced().await;
             self.forget_unlocked(old).await?;
         }
     }
 
-    /// Removes those of these entries that have no lock. The invoice is removed in the same write as the preimage, or
-    /// else it could be paid again.
+    /// Removes the given entries unless they have a lock. The invoice and the preimage are removed in one write,
+    /// because otherwise the invoice could be paid again.
     async fn forget_unlocked(&self, old: Vec<Record>) -> Result<(), StoreError> {
         let (mut hashes, mut writes) = (Vec::new(), Writes::new());
         for (entry, _) in old {

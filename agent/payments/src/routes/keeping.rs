@@ -25,10 +25,10 @@ use state::wire::replica::Event;
 use state::wire::settlement::Revealed;
 
 /// How long the next hop may take to sign.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks of all locks while there is no new beat.
 const POLL_INTERVAL: Duration = Duration::from_mins(1);
-/// Events read at a time.
+/// Maximum number of events read per batch.
 const EVENTS_MAX: usize = 1000;
 
 impl Payments {
@@ -41,9 +41,9 @@ impl Payments {
             let beat = position.borrow_and_update().beat;
             let is_new = last_beat.replace(beat) != Some(beat);
             let hashes = self.0.locks.take_changed(is_new);
-            if let Err(error) = self.look_at_all(hashes, &mut next_event) {
-                tracing::warn!("payments over other members wait for the next block: {error}");
-                last_beat = None; // so that all of them are looked at then
+            if let Err(error) = self.check_all(hashes, &mut next_event) {
+                tracing::warn!("cannot process routed payments, retrying at the next block: {error}");
+                last_beat = None; // forces a check of all locks next time
             }
             tokio::select! {
                 changed = position.changed() => {
@@ -57,8 +57,8 @@ impl Payments {
         }
     }
 
-    /// Starts the next action for each hash. After an error this is repeated with the next block.
-    fn look_at_all(&self, mut hashes: BTreeSet<Hash>, next_event: &mut u64) -> Result<(), StoreError> {
+    /// Starts the next action for each hash. After an error, the check is repeated at the next block.
+    fn check_all(&self, mut hashes: BTreeSet<Hash>, next_event: &mut u64) -> Result<(), StoreError> {
         if self.0.locks.is_empty() {
             *next_event = self.0.replica.position().borrow().next_event;
             return Ok(());
@@ -69,7 +69,8 @@ impl Payments {
         hashes.iter().try_for_each(|hash| self.look_at(hash))
     }
 
-    /// Hashes that were revealed on the ordering channel from event number `next` on. None if there are no new events.
+    /// Returns the hashes revealed on the ordering channel starting at event number `next`, or `None` if there are no
+    /// new events.
     fn shown(&self, next: &mut u64) -> Result<Option<Vec<Hash>>, StoreError> {
         let events = self.0.replica.events(*next, EVENTS_MAX)?;
         let Some((last, _)) = events.last() else {
@@ -110,9 +111,9 @@ impl Payments {
             let receivable = receivable.filter(|receivable| facts.now < receivable.until);
             facts.invoice = receivable.map(|receivable| (receivable.asset, receivable.amount));
         }
-        for (id, place) in case.places {
-            if place.lock.is_incoming {
-                self.go_on_with(*hash, id, place, &facts);
+        for (id, channel_lock) in case.places {
+            if channel_lock.lock.is_incoming {
+                self.start_action(*hash, id, channel_lock, &facts);
             }
         }
         Ok(())
@@ -124,7 +125,7 @@ impl Payments {
         let preimage = events.first().and_then(|(_, event)| read_revealed(&event.data));
         if let Some(preimage) = preimage {
             let payments = self.clone();
-            self.0.life.spawn(async move {
+            self.0.task_group.spawn(async move {
                 if let Err(error) = payments.learn(preimage).await {
                     tracing::error!("{error}");
                 }
@@ -146,41 +147,41 @@ impl Payments {
         self.0.locks.tell_payers(hash, &outcome);
     }
 
-    fn go_on_with(&self, hash: Hash, id: Id, place: ChannelLock, facts: &Facts) {
-        let next = LockAction::of(&place.lock, facts);
+    fn start_action(&self, hash: Hash, id: Id, channel_lock: ChannelLock, facts: &Facts) {
+        let next = LockAction::of(&channel_lock.lock, facts);
         let is_needed = match next {
             LockAction::Wait => false,
-            // Even where no more states are signed, the guards need the preimage.
+            // The guards need the preimage even if signing has stopped.
             LockAction::Settle => true,
             // After a restore the payer may know the preimage already. A payment channel that is not open pays nothing.
-            LockAction::Accept => place.is_open || matches!(self.in_state(&id), Ok(Some(_))),
-            LockAction::PassOn | LockAction::GiveBack(_) => place.is_open,
+            LockAction::Accept => channel_lock.is_open || matches!(self.in_state(&id), Ok(Some(_))),
+            LockAction::PassOn | LockAction::GiveBack(_) => channel_lock.is_open,
         };
         if !is_needed || !self.0.locks.begin(&hash, &id) {
             return;
         }
         let payments = self.clone();
-        self.0.life.spawn(async move {
+        self.0.task_group.spawn(async move {
             let does_more = matches!(next, LockAction::PassOn | LockAction::Accept);
-            let carried_out = payments.carry_out(next, &hash, &id, &place).await;
+            let carried_out = payments.execute(next, &hash, &id, &channel_lock).await;
             if let Err(error) = &carried_out {
                 let (lock, channel) = (hex::encode(hash), hex::encode(&id));
-                tracing::info!("the lock {lock} in payment channel {channel} is tried again: {error}");
+                tracing::info!("retrying lock {lock} in payment channel {channel}: {error}");
                 sleep(payments.0.locks.pause(&hash, &id)).await;
             }
             payments.0.locks.end(&hash, &id);
             if does_more || carried_out.is_err() {
-                payments.0.locks.look_again(&hash);
+                payments.0.locks.recheck(&hash);
             }
         });
     }
 
-    async fn carry_out(
+    async fn execute(
         &self,
         next: LockAction,
         hash: &Hash,
         id: &Id,
-        place: &ChannelLock,
+        channel_lock: &ChannelLock,
     ) -> Result<(), PaymentError> {
         match next {
             LockAction::Wait => Ok(()),
@@ -193,19 +194,22 @@ impl Payments {
             }
             LockAction::PassOn => {
                 self.current().await?;
-                // Set first, so the payment is never forwarded twice.
+                // Record the failure reason before forwarding, so that the payment is never forwarded twice.
                 self.0
                     .locks
-                    .note_return(hash, "it has come back from the next member");
-                match timeout(ANSWER_TIME_MAX, self.pass_on(hash, &place.lock)).await {
+                    .note_return(hash, "the next hop cancelled the payment");
+                match timeout(RESPONSE_TIMEOUT, self.forward_lock(hash, &channel_lock.lock)).await {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => self.0.locks.note_return(hash, &error.to_string()),
                     // After the incoming lock is cancelled, no lock to the next hop is signed.
-                    Err(_) => self.0.locks.note_return(hash, "the next member does not answer"),
+                    Err(_) => self
+                        .0
+                        .locks
+                        .note_return(hash, "the next hop did not respond in time"),
                 }
                 Ok(())
             }
-            LockAction::Settle => self.settle(hash, id, place).await,
+            LockAction::Settle => self.settle(hash, id, channel_lock).await,
             LockAction::GiveBack(reason) => {
                 let cancel = CancelLock {
                     hash: Bytes::copy_from_slice(hash),
@@ -219,7 +223,7 @@ impl Payments {
     }
 
     /// Forwards a payment to the next hop.
-    async fn pass_on(&self, hash: &Hash, lock: &LockStatus) -> Result<(), PaymentError> {
+    async fn forward_lock(&self, hash: &Hash, lock: &LockStatus) -> Result<(), PaymentError> {
         let terms = &self.0.terms;
         let most = terms.forward.get(&lock.asset).copied().unwrap_or(0);
         if lock.amount > most {
@@ -243,15 +247,15 @@ impl Payments {
         self.lock_to(next, &lock.asset, onward).await
     }
 
-    /// Settles an incoming lock. The guards get the preimage first, since the partner may refuse to pay once it knows
-    /// that.
-    async fn settle(&self, hash: &Hash, id: &Id, place: &ChannelLock) -> Result<(), PaymentError> {
+    /// Settles an incoming lock. The guards get the preimage first, because the partner may refuse to pay once it knows
+    /// the preimage.
+    async fn settle(&self, hash: &Hash, id: &Id, channel_lock: &ChannelLock) -> Result<(), PaymentError> {
         let Some(preimage) = self.0.preimages.get(hash) else {
             return Ok(());
         };
-        let told = self.handle(id)?.guarded.preimage(preimage).await;
-        told.map_err(|error| PaymentError::NotGuarded(error.to_string()))?;
-        if !place.is_open {
+        let published = self.handle(id)?.guarded.preimage(preimage).await;
+        published.map_err(|error| PaymentError::NotGuarded(error.to_string()))?;
+        if !channel_lock.is_open {
             return Ok(());
         }
         let settle = SettleLock {
@@ -268,7 +272,7 @@ fn read_revealed(data: &Bytes) -> Option<Preimage> {
     Preimage::try_from(&revealed.preimage[..]).ok()
 }
 
-/// Cuts a reason, which is sent back over all hops.
+/// Truncates a reason, which is sent back through all hops.
 fn shorten(mut reason: String) -> String {
     let end = reason.floor_char_boundary(REASON_BYTES_MAX);
     reason.truncate(end);

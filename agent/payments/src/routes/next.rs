@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! for this member: its preimage is used ────┐
-//! for somebody behind: passed on ──> known ─┴──> settled
-//!                          └──> came back, could not be passed on, too late ──> given back
+//! for a later hop: forwarded ──────> known ─┴──> settled
+//!                          └──> cancelled downstream, cannot be forwarded, expired ──> cancelled
 //! ```
 
 use crate::pair::LockStatus;
@@ -12,7 +12,7 @@ use crate::pair::LockStatus;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockAction {
     Wait,
-    /// It pays an invoice of this member: the preimage may be used.
+    /// The lock pays one of this member's invoices, so the preimage may be used.
     Accept,
     /// Forward the payment to the next hop.
     PassOn,
@@ -22,7 +22,7 @@ pub enum LockAction {
     GiveBack(String),
 }
 
-/// What the decision depends on.
+/// The inputs to the decision.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     /// The current beat of the replica.
@@ -33,9 +33,9 @@ pub struct Facts {
     pub revealed: Option<u64>,
     /// This member has the preimage.
     pub is_known: bool,
-    /// Asset and amount of this member's invoice with the hash, unless that has expired.
+    /// Asset and amount of this member's invoice with the hash, unless the invoice has expired.
     pub invoice: Option<(String, u64)>,
-    /// The last expiry of an outgoing lock with the hash.
+    /// The latest expiry of an outgoing lock with the hash.
     pub outgoing: Option<u64>,
     pub why: Option<String>,
 }
@@ -48,20 +48,20 @@ impl Facts {
 }
 
 impl LockAction {
-    /// For an incoming lock.
+    /// Chooses the action for an incoming lock.
     pub fn of(lock: &LockStatus, facts: &Facts) -> Self {
         let give_back = |why: &str| Self::GiveBack(why.to_owned());
         if !lock.is_everywhere {
             return Self::Wait;
         }
         if !facts.is_alive(lock.expiry) {
-            return give_back("nobody has shown the preimage in time");
+            return give_back("the preimage was not revealed in time");
         }
         if facts.is_known {
             return Self::Settle;
         }
         if facts.revealed.is_some() || facts.outgoing.is_some_and(|expiry| facts.is_alive(expiry)) {
-            return Self::Wait; // for the preimage
+            return Self::Wait; // wait for the preimage
         }
         if let Some(why) = &facts.why {
             return give_back(why);
@@ -70,12 +70,12 @@ impl LockAction {
             return Self::PassOn;
         }
         match &facts.invoice {
-            None => give_back("its receiver has no such invoice, or it has ended; ask for a new one"),
+            None => give_back("the invoice is unknown to the payee or has expired; request a new invoice"),
             Some((asset, amount)) if *asset != lock.asset || *amount > lock.amount => {
-                give_back("it is not what the invoice asks for")
+                give_back("the asset or amount does not match the invoice")
             }
             Some(_) if lock.expiry < facts.now + facts.delay + 2 => {
-                give_back("it came too late for its receiver")
+                give_back("the payment reached the payee too late")
             }
             Some(_) => Self::Accept,
         }
@@ -105,12 +105,12 @@ mod tests {
         }
     }
 
-    fn is_given_back(next: &LockAction) -> bool {
+    fn is_refund(next: &LockAction) -> bool {
         matches!(next, LockAction::GiveBack(_))
     }
 
     #[test]
-    fn a_receiver_takes_what_it_has_asked_for_and_nothing_less() {
+    fn payee_rejects_lock_below_invoice_amount() {
         let invoice = |asset: &str, amount| Facts {
             invoice: Some((asset.to_owned(), amount)),
             ..facts(10)
@@ -120,20 +120,17 @@ mod tests {
             LockAction::Accept
         );
         for facts in [invoice("eur", 6), invoice("usd", 5), facts(10)] {
-            assert!(
-                is_given_back(&LockAction::of(&lock(14, &[]), &facts)),
-                "{facts:?}"
-            );
+            assert!(is_refund(&LockAction::of(&lock(14, &[]), &facts)), "{facts:?}");
         }
         let too_late = LockAction::of(&lock(13, &[]), &invoice("eur", 5));
         assert!(
-            is_given_back(&too_late),
+            is_refund(&too_late),
             "the preimage may come too late into a block"
         );
     }
 
     #[test]
-    fn a_member_on_the_way_waits_for_the_preimage_or_the_money() {
+    fn forwarder_waits_for_preimage_or_refund() {
         let lock = lock(60, &["carol"]);
         assert_eq!(LockAction::of(&lock, &facts(10)), LockAction::PassOn);
         let passed_on = |now, revealed| Facts {
@@ -146,15 +143,15 @@ mod tests {
         assert_eq!(
             LockAction::of(&lock, &passed_on(55, Some(49))),
             LockAction::Wait,
-            "it was shown in time"
+            "the preimage was revealed in time"
         );
-        assert!(is_given_back(&LockAction::of(&lock, &passed_on(50, None))));
+        assert!(is_refund(&LockAction::of(&lock, &passed_on(50, None))));
         let known = Facts {
             is_known: true,
             ..passed_on(55, None)
         };
         assert_eq!(LockAction::of(&lock, &known), LockAction::Settle);
-        assert!(is_given_back(&LockAction::of(&lock, &Facts { now: 60, ..known })));
+        assert!(is_refund(&LockAction::of(&lock, &Facts { now: 60, ..known })));
         let half = LockStatus {
             is_everywhere: false,
             ..lock

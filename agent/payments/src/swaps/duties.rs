@@ -1,109 +1,89 @@
-//! What has to be sent to the two ledgers of a swap channel, from their states alone.
+//! Derives the messages to submit to the two ledgers of a swap channel from their states alone.
 
 use bytes::Bytes;
 
 use super::channel::Channel;
+use super::view::{View, Views};
 use crate::wire::swaps::Watched;
 use state::account::AccountKey;
 use state::modules::swap_channel::{Agreement, CLOSE, WAIVE};
 use state::wire::settlement::{Closer, Part, Signed};
 use state::wire::swap_channel::swap_channel_message::Kind;
-use state::wire::swap_channel::{Dispute, Register, SwapChannel, Waive};
+use state::wire::swap_channel::{Dispute, Register, Waive};
 
-/// What one ledger has of a swap channel.
-#[derive(Clone, Debug)]
-pub(super) struct View {
-    pub(super) beat: u64,
-    pub(super) channel: Option<SwapChannel>,
-}
-
-/// None for a ledger that cannot be read.
-pub(super) type Views = [Option<View>; 2];
-
-/// Messages, each with the place of its ledger.
+/// Messages, each with the index of its ledger.
 pub(super) type Duties = Vec<(usize, Kind)>;
 
-impl View {
-    /// Stays when the money is paid out.
-    pub(super) fn dispute(&self) -> Option<&Dispute> {
-        self.channel.as_ref()?.dispute.as_ref()
-    }
-
-    pub(super) fn registered(&self) -> Option<&Signed> {
-        self.channel.as_ref()?.registered()
-    }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.channel.as_ref().is_some_and(|channel| channel.is_closed)
-    }
-
-    pub(super) fn are_funded(views: &Views) -> bool {
-        let is_funded = |view: &Self| view.channel.is_some() && !view.is_closed();
-        views.iter().all(|view| view.as_ref().is_some_and(is_funded))
-    }
-
-    pub(super) fn are_closed(views: &Views) -> bool {
-        views
-            .iter()
-            .all(|view| view.as_ref().is_some_and(Self::is_closed))
-    }
-}
-
-/// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it closes nothing by itself.
+/// A watcher refutes old states and keeps both ledgers in sync. It has no key, so it never initiates a close.
 pub(super) fn of_watcher(agreement: &Agreement, watched: &Watched, views: &Views) -> Duties {
-    let register = |place: usize| {
-        let closer = views[1 - place]
+    let register = |ledger_index: usize| {
+        let closer = views[1 - ledger_index]
             .as_ref()
             .and_then(|there| there.dispute()?.closer.as_ref());
-        Some((place, register(agreement, watched, views, place, closer)?))
+        Some((
+            ledger_index,
+            register(agreement, watched, views, ledger_index, closer)?,
+        ))
     };
     (0..2).filter_map(register).collect()
 }
 
-/// A member watches its own swap channel, and opens it. Its arbitrators close it.
+/// A member opens and watches its own swap channel. Its arbitrators handle closing.
 pub(super) fn of_member(channel: &Channel, views: &Views) -> Duties {
     let mut duties = of_watcher(&channel.agreement, &channel.watched(), views);
     if let Some(params) = channel.signed_params().filter(|_| !channel.has_stopped()) {
-        let is_unopened = |place: &usize| views[*place].as_ref().is_some_and(|view| view.channel.is_none());
+        let is_unopened = |ledger_index: &usize| {
+            views[*ledger_index]
+                .as_ref()
+                .is_some_and(|view| view.channel.is_none())
+        };
         duties.extend(
             (0..2)
                 .filter(is_unopened)
-                .map(|place| (place, Kind::Open(params.clone()))),
+                .map(|ledger_index| (ledger_index, Kind::Open(params.clone()))),
         );
     }
     duties
 }
 
-/// Whether the member has to start the dispute on the ledger at `place`, because the watcher cannot copy one from the other ledger.
-pub(super) fn must_close(channel: &Channel, views: &Views, place: usize) -> bool {
-    // A final state needs no request to close. After a rollback the member may have a newer state, which needs one.
+/// Whether the member has to start the dispute on the ledger at `ledger_index`, because the watcher cannot copy one from the other ledger.
+pub(super) fn must_close(channel: &Channel, views: &Views, ledger_index: usize) -> bool {
+    // A final state needs no close request. After a rollback the member may have a newer state, which does need a close
+    // request.
     let is_copied = |dispute: &Dispute| {
         dispute.closer.is_some()
-            || register(&channel.agreement, &channel.watched(), views, place, None).is_some()
+            || register(&channel.agreement, &channel.watched(), views, ledger_index, None).is_some()
     };
-    let other = views[1 - place].as_ref().and_then(View::dispute);
+    let other = views[1 - ledger_index].as_ref().and_then(View::dispute);
     channel.record.is_closing && !other.is_some_and(is_copied)
 }
 
-/// The member's request to close, unless the ledger at `place` has a dispute.
+/// The member's request to close, unless the ledger at `ledger_index` has a dispute.
 pub(super) fn close_request(
     channel: &Channel,
     key: &AccountKey,
     views: &Views,
-    place: usize,
+    ledger_index: usize,
 ) -> Option<Kind> {
     let agreement = &channel.agreement;
     let closer = Closer {
         part: channel.part.into(),
         signature: agreement.sign(key, CLOSE, agreement.id()),
     };
-    views[place].as_ref().filter(|here| here.dispute().is_none())?;
-    register(agreement, &channel.watched(), views, place, Some(&closer))
+    views[ledger_index]
+        .as_ref()
+        .filter(|here| here.dispute().is_none())?;
+    register(agreement, &channel.watched(), views, ledger_index, Some(&closer))
 }
 
-/// The leader's waiver for the ledger at `place`, if it is due.
-pub(super) fn waiver(channel: &Channel, key: &AccountKey, views: &Views, place: usize) -> Option<Kind> {
-    let dispute = views[place]
+/// The leader's waiver for the ledger at `ledger_index`, if it is due.
+pub(super) fn waiver(
+    channel: &Channel,
+    key: &AccountKey,
+    views: &Views,
+    ledger_index: usize,
+) -> Option<Kind> {
+    let dispute = views[ledger_index]
         .as_ref()
         .filter(|here| !here.is_closed())?
         .dispute()?;
@@ -116,7 +96,8 @@ pub(super) fn waiver(channel: &Channel, key: &AccountKey, views: &Views, place: 
     })
 }
 
-/// The leader needs no time after the window once both ledgers have the last state that it will ever sign.
+/// Returns whether the leader can waive its extra time after the window. Waiving is safe once both ledgers have the
+/// last state that the leader will ever sign.
 fn can_waive(channel: &Channel, views: &Views) -> bool {
     let has_last = |view: &View| {
         channel.agreement.state_or_first(view.registered()).version == channel.last_signed().version
@@ -127,22 +108,24 @@ fn can_waive(channel: &Channel, views: &Views) -> bool {
         && views.iter().all(|view| view.as_ref().is_some_and(has_last))
 }
 
-/// The state or dispute that the ledger at `place` lacks.
+/// Returns the message that registers a state or dispute that is missing from the ledger at `ledger_index`, if one is
+/// due.
 fn register(
     agreement: &Agreement,
     watched: &Watched,
     views: &Views,
-    place: usize,
+    ledger_index: usize,
     closer: Option<&Closer>,
 ) -> Option<Kind> {
-    let here = views[place].as_ref()?;
-    let copy = views[1 - place].as_ref().and_then(View::registered);
+    let here = views[ledger_index].as_ref()?;
+    let copy = views[1 - ledger_index].as_ref().and_then(View::registered);
     if here.is_closed() {
         return None;
     }
     let version = |state: Option<&Signed>| agreement.state_or_first(state).version;
     let is_late = here.dispute().is_some_and(|dispute| here.beat > dispute.end);
-    // After the window a state of one's own might reach this ledger alone. The permit stays secret unless a copy needs it.
+    // After the window, a locally held state might reach only this ledger. The permit stays secret unless it is needed
+    // to copy a state.
     let (signed, permit) = if is_late || version(copy) > version(watched.newest.as_ref()) {
         (copy, watched.permit.clone())
     } else {

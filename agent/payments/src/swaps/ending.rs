@@ -17,7 +17,7 @@ struct Half {
 }
 
 impl Swaps {
-    /// Runs until the ledger at `place` has paid out, and its arbitrator has recorded that.
+    /// Runs until the ledger at `place` has paid out and its arbitrator has recorded the payout.
     pub(super) async fn arbitrate(self, entry: watch::Receiver<Entry>, place: usize) {
         let agreement = entry.borrow().channel.agreement.clone();
         let Some(ledger) = self.ledgers_of(&agreement)[place] else {
@@ -37,7 +37,7 @@ impl Swaps {
             entry,
             place,
         };
-        arbitrator.oversee_swap(Box::new(half)).await;
+        arbitrator.supervise_swap(Box::new(half)).await;
         self.change_or_log(agreement.id(), |entry| entry.is_resolved[place] = true)
             .await;
     }
@@ -68,7 +68,7 @@ impl SwapHalf for Half {
 
     async fn close(&self) -> Result<Option<Kind>, StoreError> {
         let agreement = self.channel().agreement;
-        // A pending write of another swap channel must not delay a close that is durable already.
+        // A pending write for another swap channel must not delay a close that is already durable.
         if !self.channel().record.is_closing {
             let stopping = self.swaps.change(agreement.id(), |entry| {
                 entry.channel.record.is_closing = true;

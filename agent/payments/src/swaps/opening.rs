@@ -1,4 +1,5 @@
-//! How a member comes to have a swap channel: it opens one, another member does, or a ledger has one that the records lack.
+//! Adds swap channels that this member opens, that another member offers, or that exist on a ledger but not in the
+//! records.
 
 use std::time::Duration;
 
@@ -20,12 +21,13 @@ use state::wire::settlement::{Balances, Part, Signed};
 use state::wire::setup::Setup;
 use state::wire::swap_channel::{Ledger, Params};
 
-/// Most swap channels that one organisation has opened with this member, and most of all: each costs two reads at every block.
+/// Maximum number of swap channels opened with this member by one organisation, and in total. Each costs two reads per
+/// block.
 const CHANNELS_MAX: [usize; 2] = [100, 500];
-/// Most swap channels of this account that are looked for on a ledger.
+/// Maximum number of this account's swap channels to list from a ledger.
 const LISTED_MAX: usize = 10_000;
 
-/// Terms of a new swap channel. The deposits name two assets, one each of two ordering channels.
+/// Terms of a new swap channel. The deposits must specify two assets from two different ordering channels.
 #[derive(Clone, Debug)]
 pub struct SwapOpening {
     /// The other member, by its name in the settings of either ordering channel, or its account.
@@ -39,33 +41,37 @@ pub struct SwapOpening {
 }
 
 impl SwapLedger {
-    /// By which the next block goes.
+    /// Returns the setup that applies to the next block.
     fn setup(&self) -> Result<Setup, SwapError> {
         let replica = &self.payments.0.replica;
         let height = replica.position().borrow().height;
         Ok(replica.read(|state| setup::for_block(state, height))?)
     }
 
-    /// Checks its half of a swap channel as it would a payment channel: the window, and whether both have their deposits.
-    fn check(&self, agreement: &Agreement, place: usize) -> Result<(), SwapError> {
+    /// Checks this ledger's half like a payment channel: the window must be valid, and both members must be able to
+    /// cover their deposits.
+    fn check(&self, agreement: &Agreement, ledger_index: usize) -> Result<(), SwapError> {
         if !swap_channel::is_in_force(&self.setup()?) {
             let channel = self.name.clone();
             return Err(SwapError::NoModule { channel });
         }
-        let half = half_params(agreement, place);
+        let half = half_params(agreement, ledger_index);
         self.payments.check_window(&half)?;
-        self.payments.judge_window(&half).map_err(PaymentError::Window)?;
+        self.payments
+            .validate_window(&half)
+            .map_err(PaymentError::Window)?;
         Ok(self.payments.compare_deposits(&half)?)
     }
 }
 
 impl Swaps {
-    /// Opens a swap channel. Returns its id when both ordering channels hold its money. Goes on without a caller that stops waiting.
+    /// Opens a swap channel and returns its ID once both ordering channels hold the deposits. The opening continues
+    /// even if the caller stops waiting.
     pub async fn open(&self, opening: &SwapOpening) -> Result<Id, SwapError> {
         let agreement = self.agreement(opening)?;
-        for (place, ledger) in self.ledgers_of(&agreement).into_iter().flatten().enumerate() {
+        for (ledger_index, ledger) in self.ledgers_of(&agreement).into_iter().flatten().enumerate() {
             ledger.payments.current().await?;
-            ledger.check(&agreement, place)?;
+            ledger.check(&agreement, ledger_index)?;
         }
         let unsigned = Signed {
             body: agreement.body().clone(),
@@ -87,7 +93,7 @@ impl Swaps {
         if entry.channel.has_stopped() {
             let reason = entry
                 .failure
-                .unwrap_or_else(|| "a member has closed it".to_owned());
+                .unwrap_or_else(|| "a member closed the swap channel".to_owned());
             return Err(SwapError::NotOpened(reason));
         }
         Ok(agreement.id().clone())
@@ -110,14 +116,14 @@ impl Swaps {
         for (part, deposits) in [(Part::Leader, &opening.own), (Part::Follower, &opening.theirs)] {
             for deposit in deposits {
                 let ledger = &terms[deposit.place_among(&assets)?];
-                let place = ledgers.iter().position(|known| known == ledger);
-                let place = place.unwrap_or_else(|| {
+                let ledger_index = ledgers.iter().position(|known| known == ledger);
+                let ledger_index = ledger_index.unwrap_or_else(|| {
                     ledgers.push(ledger.clone());
                     first.leader.push(0);
                     first.follower.push(0);
                     ledgers.len() - 1
                 });
-                let sum = &mut first.of_mut(part)[place];
+                let sum = &mut first.of_mut(part)[ledger_index];
                 *sum = sum.saturating_add(deposit.amount);
             }
         }
@@ -158,9 +164,9 @@ impl Swaps {
             return Ok(());
         };
         let [Some(first), Some(second)] = self.ledgers_of(&agreement) else {
-            return Err("its agent does not follow both ordering channels".to_owned());
+            return Err("the member's agent does not follow both ordering channels".to_owned());
         };
-        // One that a ledger has is not new, and this member may have signed states of it.
+        // A swap channel that already exists on a ledger is not new, and this member may have signed states of it.
         let is_new = |ledger: &&SwapLedger| {
             ledger.is_current()
                 && ledger
@@ -171,10 +177,10 @@ impl Swaps {
             return Ok(());
         }
         let organisation = link.payments.0.links.organisation(from);
-        for (place, ledger) in [first, second].into_iter().enumerate() {
-            self.judge_limits(ledger, &agreement, place, &organisation)?;
+        for (ledger_index, ledger) in [first, second].into_iter().enumerate() {
+            self.validate_limits(ledger, &agreement, ledger_index, &organisation)?;
             ledger
-                .check(&agreement, place)
+                .check(&agreement, ledger_index)
                 .map_err(|error| error.to_string())?;
         }
         let record = Record {
@@ -183,34 +189,35 @@ impl Swaps {
             organisation,
             ..Record::default()
         };
-        let channel = Channel::new(&self.0.key, record).ok_or("these are no terms for a swap channel")?;
+        let channel = Channel::new(&self.0.key, record).ok_or("the terms are invalid for a swap channel")?;
         self.add(channel).await.map_err(|error| error.to_string())
     }
 
-    /// What others can have of one ledger's money without asking, as for payment channels.
-    fn judge_limits(
+    /// Checks the limits on automatically accepted deposits for one ledger, as for payment channels.
+    fn validate_limits(
         &self,
         ledger: &SwapLedger,
         agreement: &Agreement,
-        place: usize,
+        ledger_index: usize,
         organisation: &str,
     ) -> Result<(), String> {
         let terms = &ledger.payments.0.terms;
         let (asset, amount) = (
-            &agreement.ledgers()[place].asset,
-            agreement.first().follower[place],
+            &agreement.ledgers()[ledger_index].asset,
+            agreement.first().follower[ledger_index],
         );
         let allowed = terms.accept.get(asset).copied().unwrap_or(0);
         if amount > allowed {
             return Err(format!(
-                "it puts in {allowed} {asset} at most by itself, not {amount} (Channel.Accept)"
+                "the agent deposits at most {allowed} {asset} automatically, but {amount} was requested \
+                 (Channel.Accept)"
             ));
         }
         let deposit = |channel: &Channel| {
             let mut ledgers = channel.agreement.ledgers().iter();
-            let place =
+            let ledger_index =
                 ledgers.position(|other| other.channel == ledger.tag().0[..] && other.asset == *asset);
-            place.map_or(0, |place| channel.agreement.first().follower[place])
+            ledger_index.map_or(0, |ledger_index| channel.agreement.first().follower[ledger_index])
         };
         let mut all: Vec<_> = self.entries().into_iter().map(|entry| entry.channel).collect();
         all.retain(|channel| channel.part == Part::Follower);
@@ -219,28 +226,30 @@ impl Swaps {
             channel.record.organisation == organisation
                 || channel.partner() == agreement.account(Part::Leader)
         });
-        for (at, (who, channels)) in [("this organisation has", of_one), ("others have", all)]
+        for (at, (who, channels)) in [("this organisation has", of_one), ("other members have", all)]
             .into_iter()
             .enumerate()
         {
             let (count_max, limit) = (CHANNELS_MAX[at], terms.deposits_max(asset)[at]);
             if channels.len() >= count_max {
                 return Err(format!(
-                    "it has {count_max} swap channels that {who} opened, and takes no more; finish some"
+                    "the agent has reached its limit of {count_max} swap channels that {who} opened; close \
+                     some of those channels"
                 ));
             }
             let has = channels.iter().map(deposit).fold(0, u64::saturating_add);
             if amount > 0 && has.saturating_add(amount) > limit {
                 return Err(format!(
-                    "it has put {has} {asset} into swap channels that {who} opened, and puts in {limit} at most; finish one of those, \
-                     or ask for less"
+                    "the agent has deposited {has} {asset} into swap channels that {who} opened, and its \
+                     limit is {limit}; close one of those channels, or request a smaller deposit"
                 ));
             }
         }
         Ok(())
     }
 
-    /// Adds swap channels that hold money of this account and are not in the records, as those that are newer than a backup.
+    /// Adds swap channels that hold this account's funds but have no record, such as those opened after a backup was
+    /// taken.
     pub(super) async fn take_up_unknown(&self) {
         for params in self
             .0
@@ -263,7 +272,7 @@ impl Swaps {
             let id = hex::encode(channel.agreement.id());
             match self.add(channel).await {
                 Ok(()) => {
-                    tracing::warn!("swap channel {id}: the agent has no record of it, and will close it");
+                    tracing::warn!("swap channel {id}: the agent has no record of it and will close it");
                 }
                 Err(error) => tracing::error!("{error}"),
             }

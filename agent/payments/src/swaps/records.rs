@@ -1,5 +1,5 @@
-//! Swap channels on disk. Each lies in the records of both its ordering channels, so an agent that follows only one of them for a
-//! while still defends that one.
+//! Persists swap channels. Each is stored in the records of both its ordering channels, so an agent that temporarily
+//! follows only one of them can still defend that ledger.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -12,34 +12,31 @@ use super::channel::Channel;
 use super::{Entry, SwapError, Swaps};
 use crate::wire::swaps::{Record, Stored};
 use state::account::Account;
-use state::fold::state::after_prefix;
-use state::fold::{Source as _, Writes};
+use state::fold::Writes;
 use state::modules::settlement::states::Id;
 use state::modules::swap_channel::Agreement;
 use state::store::{Store, StoreError};
 
-/// Before the id, and the account for which it is kept.
+/// Key prefix, followed by the ID and the account that the record belongs to.
 const PREFIX: &[u8] = b"swap/";
 
-/// The key of a swap channel's record for one of its parts, or without an account for applications.
+/// Returns the record key for one party of a swap channel. Records of applications have no account.
 fn key(id: &Id, account: Option<Account>) -> Vec<u8> {
     [PREFIX, id, &account.map(Account::to_bytes).unwrap_or_default()].concat()
 }
 
 /// Whether `id` is a swap channel of the member with this account.
 pub(crate) fn has_record(store: &Store, id: &Id, account: Account) -> Result<bool, StoreError> {
-    let record = store.view()?.get(&key(id, Some(account)));
-    Ok(record.map_err(|error| store.error(error.to_string()))?.is_some())
+    Ok(store.get(&key(id, Some(account)))?.is_some())
 }
 
 fn read_all(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>, StoreError> {
-    let records = store.view()?.scan(PREFIX, &after_prefix(PREFIX), usize::MAX);
-    let records = records.map_err(|error| store.error(error.to_string()))?;
+    let records = store.scan_prefix(PREFIX)?;
     let decode = |(key, value): (Vec<u8>, Vec<u8>)| store.decode(&key, &value).map(|stored| (key, stored));
     records.into_iter().map(decode).collect()
 }
 
-/// Marks the member's own swap channels as coming from a backup.
+/// Marks the member's own swap channels as restored from a backup.
 pub(crate) async fn mark_restored(store: &Store) -> Result<(), StoreError> {
     let mut writes = Writes::new();
     for (key, mut stored) in read_all(store)? {
@@ -66,7 +63,7 @@ impl Swaps {
             }
         }
         for (key, (store, stored)) in newest {
-            let unreadable = || store.unreadable(&key, &"it is no swap channel of this account");
+            let unreadable = || store.unreadable(&key, &"not a swap channel of this account");
             self.resume(stored).ok_or_else(unreadable)?;
         }
         Ok(())
@@ -90,12 +87,14 @@ impl Swaps {
         let (sender, entry) = watch::channel(Entry::new(channel));
         self.0.own.lock().insert(id, sender);
         for place in 0..2 {
-            self.0.life.spawn(self.clone().arbitrate(entry.clone(), place));
+            self.0
+                .task_group
+                .spawn(self.clone().arbitrate(entry.clone(), place));
         }
         self.0.changed.send_replace(());
     }
 
-    /// Writes or deletes what is kept for a part. The caller has the turn.
+    /// Writes or deletes one party's record. The caller must hold the `turn` lock.
     pub(super) async fn write(
         &self,
         agreement: &Agreement,
@@ -120,7 +119,7 @@ impl Swaps {
         self.write(agreement, Some(self.0.key.account()), stored).await
     }
 
-    /// Adds a swap channel of this member, unless it is there.
+    /// Adds a swap channel of this member unless it already exists.
     pub(super) async fn add(&self, channel: Channel) -> Result<(), StoreError> {
         let _turn = self.0.turn.lock().await;
         if self.follow(channel.agreement.id()).is_err() {
@@ -131,7 +130,8 @@ impl Swaps {
         Ok(())
     }
 
-    /// Changes a swap channel of this member. Nobody sees the change before it is durable. One that is closed is forgotten.
+    /// Modifies one of this member's swap channels. The change becomes visible only once it is durable. A closed swap
+    /// channel is removed.
     pub(super) async fn change<T>(
         &self,
         id: &Id,
@@ -148,8 +148,13 @@ impl Swaps {
             agreement, record, ..
         } = &entry.channel;
         if entry.is_closed || *record != before.channel.record {
+            let old = &before.channel.record;
+            let has_new_state = (&record.newest, &record.pending) != (&old.newest, &old.pending);
+            *self.0.signing.lock() = has_new_state.then(|| id.clone());
             let record = (!entry.is_closed).then(|| record.clone());
-            self.write_own(agreement, record).await?;
+            let written = self.write_own(agreement, record).await;
+            *self.0.signing.lock() = None;
+            written?;
         }
         let mut own = self.0.own.lock();
         let is_closed = entry.is_closed;
@@ -163,7 +168,7 @@ impl Swaps {
         Ok(result)
     }
 
-    /// The same for a change that is made again if it fails.
+    /// Like `change`, but only logs a failure, for changes that will be retried.
     pub(super) async fn change_or_log(&self, id: &Id, change: impl FnOnce(&mut Entry)) {
         let changed = self.change(id, |entry| {
             change(entry);

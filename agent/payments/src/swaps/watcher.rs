@@ -1,16 +1,18 @@
 //! The loop that keeps the ledgers of all swap channels in sync: this member's own, guarded ones, and those of applications.
 //!
-//! It depends on the states of the ledgers and not on their events, so a restart needs nothing special. It waits for neither ledger:
-//! one that stalls holds up nothing on the other.
+//! The loop uses the ledgers' states instead of their events, so a restart needs no special handling. It never blocks
+//! on a ledger, so a stalled ledger does not delay the other.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Swaps;
 use super::duties::{self, Duties};
+use super::{POLL_INTERVAL, Swaps};
 use crate::watch::channel::swap_submission_key;
 use state::account::ChannelTag;
 use state::fold::Code;
@@ -19,26 +21,26 @@ use state::modules::swap_channel::{self, Agreement};
 use state::wire::swap_channel::SwapChannelMessage;
 use state::wire::swap_channel::swap_channel_message::Kind;
 
-/// Before a message that a ledger has refused is sent again. One with other content does not wait.
+/// Delay before resending a message that a ledger rejected. A message with different content is sent immediately.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
 
 impl Swaps {
     pub(super) async fn watch(self) {
         let mut wakeups = self.wakeups();
-        let mut under_way = BTreeSet::new();
+        let mut in_flight = BTreeSet::new();
         let mut submissions = JoinSet::new();
         loop {
             while let Some(done) = submissions.try_join_next() {
-                under_way.remove(&done.expect("a submission does not panic"));
+                in_flight.remove(&done.expect("a submission should not panic"));
             }
             for (agreement, duties) in self.duties() {
-                for (place, kind) in duties {
+                for (ledger_index, kind) in duties {
                     let message = SwapChannelMessage { kind: Some(kind) };
                     let key = (
-                        agreement.tags()[place],
+                        agreement.tags()[ledger_index],
                         swap_submission_key(agreement.id(), &message),
                     );
-                    if under_way.insert(key.clone()) {
+                    if in_flight.insert(key.clone()) {
                         let (swaps, id) = (self.clone(), agreement.id().clone());
                         submissions.spawn(async move {
                             swaps.submit(&key.0, &id, &message).await;
@@ -66,6 +68,33 @@ impl Swaps {
         own.chain(guarded).collect()
     }
 
+    /// Starts the dispute while a close is blocked on a disk write. Starting the dispute is as safe as a close by the
+    /// partner, so the decision does not need to survive a restart.
+    pub(super) async fn close_unrecorded(&self, id: &Id) -> Infallible {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            // A state that becomes durable between the ends of the two disputes would take effect on only one ledger.
+            if self.0.signing.lock().as_ref() == Some(id) {
+                continue;
+            }
+            let Ok(channel) = self.follow(id).map(|entry| entry.borrow().channel.clone()) else {
+                continue;
+            };
+            let views = self.views(&channel.agreement);
+            let requests = (0..2).filter_map(|ledger_index| {
+                let kind = Some(duties::close_request(
+                    &channel,
+                    &self.0.key,
+                    &views,
+                    ledger_index,
+                )?);
+                let tag = channel.agreement.tags()[ledger_index];
+                Some(async move { self.submit(&tag, id, &SwapChannelMessage { kind }).await })
+            });
+            join_all(requests).await;
+        }
+    }
+
     async fn submit(&self, tag: &ChannelTag, id: &Id, message: &SwapChannelMessage) {
         let Some(ledger) = self.ledger(tag) else {
             return;
@@ -77,7 +106,7 @@ impl Swaps {
             .await
         {
             Ok(Code::Ok | Code::Same) => return,
-            Ok(code) => format!("channel {} has answered {code}", ledger.name),
+            Ok(code) => format!("channel {} rejected the message with code {code}", ledger.name),
             Err(error) => error.to_string(),
         };
         tracing::warn!("swap channel {}: {reason}", hex::encode(id));

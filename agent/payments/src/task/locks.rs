@@ -1,5 +1,4 @@
-//! What a payment channel's task has to look up before it agrees to anything about hash locks. Direct payments skip
-//! this.
+//! Lookups that a payment channel's task needs before it agrees to a change of hash locks. Direct payments skip them.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -11,7 +10,7 @@ use super::{ChannelTask, Command, Effects};
 use crate::pair::changes::hash_of;
 use crate::pair::{HashFacts, PairContext};
 use crate::preimages::{Hash, Preimage};
-use crate::routes::LOCK_TIME_MAX;
+use crate::routes::MAX_LOCK_LIFETIME;
 use crate::routes::registry::worst;
 use crate::watch::guard::delay;
 use crate::wire::payments::Request;
@@ -22,8 +21,8 @@ use state::modules::settlement::revealed_at;
 use state::modules::{clock, setup};
 use state::store::StoreError;
 
-/// No payment is forwarded for an incoming lock until the guards have verified the record: it may be an old copy, or the agent
-/// may have stopped before a guard had the lock.
+/// No payment is forwarded for an incoming lock until the guards have verified the record. The record may be an old
+/// copy, or the agent may have stopped before a guard received the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verification {
     Pending,
@@ -31,7 +30,7 @@ pub(super) enum Verification {
 }
 
 impl ChannelTask {
-    /// Hashes of the locks that the commands are about. Direct payments have none.
+    /// Returns the hashes of the locks that the commands refer to. Direct payments have none.
     pub(super) fn hashes(&self, commands: &[Command]) -> BTreeSet<Hash> {
         let mut hashes: BTreeSet<_> = self.pair.hashes().into_iter().collect();
         for command in commands {
@@ -49,27 +48,31 @@ impl ChannelTask {
         hashes
     }
 
-    /// Stores preimages and waits for a current replica. False if that failed, so nothing about locks may be agreed to.
+    /// Stores preimages and waits for an up-to-date replica. Returns false on failure, in which case no lock change may
+    /// be signed.
     pub(super) async fn prepare(&self, commands: &[Command]) -> bool {
-        let heard = commands.iter().filter_map(|command| match command {
+        let incoming_requests = commands.iter().filter_map(|command| match command {
             Command::PeerMessage(message) => Some(requests(&message.kind)),
             _ => None,
         });
-        let shown = heard.flatten().filter_map(|request| self.shown(request));
+        let shown = incoming_requests
+            .flatten()
+            .filter_map(|request| self.shown(request));
         let keeping = join_all(shown.map(|preimage| self.payments.keep_preimage(preimage)));
-        // The guards of the incoming payment channels may be offline for long.
+        // The guards of the incoming payment channels may be offline for a long time.
         let Some(kept) = self.handle.closing.run_until_cancelled(keeping).await else {
             return false;
         };
         for error in kept.into_iter().filter_map(Result::err) {
-            tracing::error!("a preimage is not kept, and its lock not settled: {error}");
+            tracing::error!("cannot store a preimage, so its lock is not settled: {error}");
         }
-        // Expiries need the current beat. The preimages come first, since revealing never waits for the gate.
+        // Checking expiries requires the current beat. The preimages are stored first, because revealing a preimage
+        // never waits for the gate.
         let current = self.handle.closing.run_until_cancelled(self.payments.current());
         matches!(current.await, Some(Ok(_)))
     }
 
-    /// The preimage that the partner shows to settle an outgoing lock.
+    /// Returns the preimage with which the partner settles an outgoing lock.
     fn shown(&self, request: &Request) -> Option<Preimage> {
         let Some(Change::SettleLock(settle)) = &request.change else {
             return None;
@@ -83,8 +86,8 @@ impl ChannelTask {
             .filter(|_| stands && !is_known)
     }
 
-    /// Handles the commands. If they are about locks, no other payment channel can agree to anything about the same
-    /// hashes meanwhile.
+    /// Handles the commands. If they involve locks, no other payment channel can agree to changes for the same hashes
+    /// in the meantime.
     pub(super) fn act(&mut self, commands: &mut Vec<Command>, hashes: &BTreeSet<Hash>) -> Effects {
         if hashes.is_empty() {
             return self.take(commands, &PairContext::default());
@@ -93,7 +96,7 @@ impl ChannelTask {
         let mut registry = payments.0.locks.hold();
         let mut context = self.context(hashes).unwrap_or_else(|error| {
             let id = hex::encode(&self.id);
-            tracing::warn!("payment channel {id}: nothing about hash locks is agreed to now: {error}");
+            tracing::warn!("payment channel {id}: refusing hash lock changes for now: {error}");
             PairContext::default()
         });
         for (hash, about) in &mut context.hashes {
@@ -112,7 +115,7 @@ impl ChannelTask {
         effects
     }
 
-    /// Reads what the ordering channel knows about these hashes.
+    /// Reads the ordering channel's facts about these hashes.
     fn context(&self, hashes: &BTreeSet<Hash>) -> Result<PairContext, StoreError> {
         self.payments.0.replica.read(|state| {
             let about = |hash: &Hash| HashFacts {
@@ -122,14 +125,14 @@ impl ChannelTask {
             PairContext {
                 now: clock::beat(state),
                 delay: delay(state),
-                lock_max: beats(&setup::current(state), LOCK_TIME_MAX),
+                lock_max: beats(&setup::current(state), MAX_LOCK_LIFETIME),
                 hashes: hashes.iter().map(|hash| (*hash, about(hash))).collect(),
                 ..PairContext::default()
             }
         })
     }
 
-    /// Updates the registry of locks, with the reasons for cancelled outgoing ones.
+    /// Updates the lock registry and records the reason for each cancelled outgoing lock.
     pub(super) fn note_locks(&mut self, decided: &[Request]) {
         let locks = self.pair.locks();
         let had_locks = std::mem::replace(&mut self.has_locks, !locks.is_empty());
@@ -150,7 +153,8 @@ impl ChannelTask {
         registry.set(&self.id, self.is_usable(), locks);
     }
 
-    /// Releases the locks for forwarding once the guards have verified the record. Later states wait for a guard in their step.
+    /// Releases the locks for forwarding once the guards have verified the record. For later states, the step that
+    /// signs the state waits for a guard.
     pub(super) fn verify_locks(&mut self) {
         if self.verification == Verification::Done {
             return;

@@ -1,13 +1,13 @@
-//! What a guard has to do: a pure function of its stored states and the state of the ordering channel.
+//! Computes a guard's duties as a pure function of its stored states and the state of the ordering channel.
 //!
 //! | when | duty |
 //! |---|---|
-//! | a dispute has anything older than what the guard has | one Register with all its newest states |
+//! | a dispute has a state older than the guard's | one Register with all of the guard's latest states |
 //! | an incoming lock nears its expiry, and nobody has revealed it | Reveal |
-//! | the window is over, or a lock that is left is decided | Conclude |
+//! | the window is over, or a remaining lock is decided | Conclude |
 //!
-//! The ordering channel does not know signed but unopened payment channels, nor locks in open ones, so the guard has to
-//! keep the clock running for these.
+//! The ordering channel does not know about signed but unopened payment channels, or about locks in open ones, so the
+//! guard must keep the clock running for them.
 //!
 //! Source: `docs/spec/services.md` §2.7.
 
@@ -17,23 +17,29 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::wire::guard::Watched;
-use state::fold::StateTx;
-use state::modules::clock;
+use state::fold::{StateTx, beats};
 use state::modules::settlement::states::{canonical, channel_id, sub_id};
 use state::modules::settlement::{is_closed, is_forced, payment_channel, revealed_at};
+use state::modules::{clock, setup};
+use state::replica::gate::{DELAY, DELAY_BEATS_MIN};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{
     Conclude, Dispute, LedgerState, Lock, Params, Register, Reveal, ShownSub, SubState,
 };
 
-/// What a guard has to do for a payment channel.
+/// Longest delay from submitting a message to its block, in beats of this channel.
+pub fn delay(state: &StateTx<'_>) -> u64 {
+    beats(&setup::current(state), DELAY).max(DELAY_BEATS_MIN.into())
+}
+
+/// A guard's duties for one payment channel.
 #[derive(Debug, Default, PartialEq)]
 pub struct Duties {
     /// Messages to submit now.
     pub due: Vec<Kind>,
-    /// The beat of the next check, if nothing happens before.
+    /// The beat of the next check, unless an event triggers one earlier.
     pub look_at: Option<u64>,
-    /// How long the clock has to run for what the ordering channel does not know.
+    /// The beat until which the clock must run for deadlines that the ordering channel does not know about.
     pub clock_until: Option<u64>,
 }
 
@@ -52,7 +58,7 @@ pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> D
         .dispute
         .as_ref()
         .and_then(|dispute| dispute.ledger.as_ref());
-    // Either of the two may be enforced.
+    // Either the guard's state or the registered state may be enforced.
     let locks = own.iter().chain(shown).flat_map(|ledger| &ledger.locks);
     let open: Vec<_> = locks.filter(|lock| now < lock.expiry).collect();
     let (mut due, reveal_at) = reveals(&open, &watched.preimages, state, now, delay);
@@ -72,7 +78,8 @@ pub fn duties(watched: &Watched, state: &StateTx<'_>, now: u64, delay: u64) -> D
     }
 }
 
-/// The partner may submit a signed Open at any time until it expires, so the clock has to run until then.
+/// Returns the duties for a payment channel that is not open. The partner may submit a signed Open at any time before
+/// the opening deadline, so the clock must run until that deadline.
 fn not_open(params: &Params, state: &StateTx<'_>, now: u64, id: &[u8]) -> Duties {
     if now > params.open_until || is_closed(state, id) {
         return Duties::default();
@@ -85,7 +92,7 @@ fn not_open(params: &Params, state: &StateTx<'_>, now: u64, id: &[u8]) -> Duties
     }
 }
 
-/// The answer in a dispute.
+/// Returns the message to submit in a dispute, if any.
 fn answer(
     watched: &Watched,
     own: Option<&LedgerState>,
@@ -130,7 +137,7 @@ pub fn register(watched: &Watched, id: Bytes) -> Register {
     }
 }
 
-/// The answer to a Register that the replica has not applied yet, assuming that it is valid.
+/// Returns the refutation of a Register that the replica has not applied yet, assuming that the Register is valid.
 pub fn answer_ahead(watched: &Watched, seen: &Register) -> Option<Register> {
     let subs = seen.subs.iter();
     let subs = subs.filter_map(|shown| canonical(&shown.state.as_ref()?.body));
@@ -144,14 +151,14 @@ pub fn answer_ahead(watched: &Watched, seen: &Register) -> Option<Register> {
     is_older.then(|| register(watched, seen.id.clone()))
 }
 
-/// Whether a payment channel is paid out or can no longer be opened. Once true it stays true, so an old state never gives a
-/// false positive.
+/// Returns whether a payment channel is paid out or can no longer be opened. The condition never becomes false again,
+/// so an outdated replica cannot cause a false positive.
 pub(crate) fn has_ended(state: &StateTx<'_>, id: &[u8], params: &Params) -> bool {
     let cannot_open = is_closed(state, id) || clock::beat(state) > params.open_until;
     cannot_open && payment_channel(state, id).is_none()
 }
 
-/// Whether the dispute has an older state than these.
+/// Returns whether a state registered in the dispute is older than the corresponding state in `ledger` or `subs`.
 pub(crate) fn is_older(
     dispute: &Dispute,
     ledger: Option<&LedgerState>,
@@ -188,7 +195,7 @@ fn reveals(
         let Some(expiry) = expiry.filter(|_| revealed_at(state, &hash).is_none()) else {
             continue;
         };
-        // The last beat at which it can be submitted in time.
+        // The last beat at which the reveal can be submitted in time.
         let last = expiry.saturating_sub(1 + delay);
         if now >= last {
             due.insert(preimage.clone());

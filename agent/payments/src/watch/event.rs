@@ -13,13 +13,13 @@ use state::wire::replica::Event;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{self as wire, Balances, LedgerState, Part, Signed, Sub};
 
-/// Events read at a time.
-const TOGETHER_MAX: usize = 1000;
+/// Maximum number of events read per batch.
+const MAX_BATCH_SIZE: usize = 1000;
 
 /// An event of a payment channel or sub-channel.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AdjudicatorEvent {
-    /// Its number among all events of the ordering channel.
+    /// The event's number among all events of the ordering channel.
     pub number: u64,
     /// The payment channel or sub-channel.
     pub id: PaymentChannelId,
@@ -38,7 +38,7 @@ pub enum AdjudicatorEventKind {
     Registered {
         /// None: version 0.
         state: Option<Signed>,
-        /// Of a sub-channel.
+        /// Set if the state belongs to a sub-channel.
         sub: Option<Sub>,
     },
     /// A member has forced a move of the app.
@@ -51,14 +51,14 @@ pub enum AdjudicatorEventKind {
     Concluded { paid: Balances },
     /// A hash lock was paid out.
     LockDecided {
-        /// Of the preimage.
+        /// Hash of the preimage.
         hash: Bytes,
         to: Part,
     },
 }
 
 impl AdjudicatorEvent {
-    /// Decodes an event of the ordering channel. None if it is not about a dispute.
+    /// Decodes an event of the ordering channel. Returns `None` if the event is not about a dispute.
     pub fn read(number: u64, event: &Event) -> Option<Self> {
         Self::from_wire(number, read(event)?)
     }
@@ -117,13 +117,13 @@ fn read(event: &Event) -> Option<wire::AdjudicatorEvent> {
     wire::AdjudicatorEvent::decode(event.data.clone()).ok()
 }
 
-/// Reads the next events from number `next` on, and advances it. Returns those about payment channels; None if there
-/// are no new events.
+/// Reads a batch of events starting at number `next`, and advances `next`. Returns the payment channel events, or
+/// `None` if there are no new events.
 pub(super) fn read_new(
     replica: &Replica,
     next: &mut u64,
 ) -> Result<Option<Vec<wire::AdjudicatorEvent>>, StoreError> {
-    let events = replica.events(*next, TOGETHER_MAX)?;
+    let events = replica.events(*next, MAX_BATCH_SIZE)?;
     let Some((last, _)) = events.last() else {
         return Ok(None);
     };

@@ -1,6 +1,7 @@
 //! Detects refutations that came too late: the dispute window ended with an older state than the published one.
 //!
-//! Only events prove that. A `LATE` result of the watcher's own message does not, since another guard may have been faster.
+//! Only events can prove that a refutation was late. A `LATE` result for the watcher's own message is not proof,
+//! because another guard may have registered the state first.
 
 use std::sync::Arc;
 
@@ -17,13 +18,14 @@ use state::wire::settlement::{LedgerState, SubState};
 /// A dispute window has ended with an outdated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the refutation came too late: the dispute window ended with state {enforced} instead of state {published}; check the payout"
+    "the refutation arrived too late: the dispute window ended with state {enforced} instead of state \
+     {published}; check the payout"
 )]
 #[non_exhaustive]
 pub struct LateRefutation {
     /// Number of the payment channel's first event after the window.
     pub event: u64,
-    /// Version of the state that counts.
+    /// Version of the enforced state.
     pub enforced: u64,
     /// Version of the newest state.
     pub published: u64,
@@ -48,7 +50,7 @@ impl From<LateRefutation> for WatchError {
 /// An event for a client, the error that ends its subscription, or the event and then the error.
 pub(crate) type Report = (Option<AdjudicatorEvent>, Option<LateRefutation>);
 
-/// Checks the dispute of one payment channel or sub-channel.
+/// Checks the dispute of one payment channel or sub-channel for a late refutation.
 pub(super) struct LateCheck {
     pub(super) events: Arc<dyn EventSubscriber>,
     pub(super) id: PaymentChannelId,
@@ -125,7 +127,7 @@ impl LateCheck {
         None
     }
 
-    /// None if the events cannot be read.
+    /// Returns the registered version of a sub-channel, or `None` if the events cannot be read.
     async fn registered_version(&self, sub: PaymentChannelId) -> Option<u64> {
         let mut events = self.events.subscribe(Ct::new(), sub).await.ok()?;
         // A past event is ready immediately.

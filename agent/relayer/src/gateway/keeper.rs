@@ -1,4 +1,4 @@
-//! The gateway's work at each block: opens sessions in advance, and challenges claims that are too high.
+//! The gateway's per-block work: opens sessions in advance and challenges excessive claims.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,15 +23,16 @@ use crate::channel::{ChainPosition, ChannelError, signed};
 use crate::piece::Piece;
 use crate::web::calls::Base;
 
-/// Pauses after a session could not be opened, since a rejected order is still in a block.
+/// Backoff after a failure to open a session, because even a rejected order takes space in a block.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
-/// Most sessions at a time whose suppliers accept no requests, since their money stays reserved for hours.
+/// Maximum number of concurrent sessions whose suppliers accept no requests. The limit exists because the funds of each
+/// session stay reserved for hours.
 pub(super) const IDLE_MAX: usize = 3;
 
 /// Sessions and suppliers whose claims were challenged.
 type ChallengedClaims = BTreeSet<(Bytes, Account)>;
 
-/// Waits forever without a time.
+/// Sleeps until `time`, or forever if it is `None`.
 async fn until(time: Option<Instant>) {
     match time {
         Some(time) => sleep_until(time).await,
@@ -40,22 +41,40 @@ async fn until(time: Option<Instant>) {
 }
 
 impl Shared {
+    /// Runs challenges in a separate loop, since opening a session can block on the freshness gate, the disk or an
+    /// orderer.
     pub(super) async fn keep(self: &Arc<Self>) {
-        let (mut challenged, mut backoff) = (ChallengedClaims::new(), BACKOFF);
+        tokio::join!(self.keep_opening(), self.keep_challenging());
+    }
+
+    async fn keep_challenging(self: &Arc<Self>) {
+        let mut challenged = ChallengedClaims::new();
+        loop {
+            let now = self.channel.now();
+            if let Err(error) = self.doubt(now, &mut challenged) {
+                let service = &self.settings.service;
+                tracing::warn!("cannot check the claims for {service}; retrying at the next block: {error}");
+            }
+            self.channel.beyond(now.height).await;
+        }
+    }
+
+    async fn keep_opening(&self) {
+        let mut backoff = BACKOFF;
         let mut next_try: Option<Instant> = None;
         loop {
             let now = self.channel.now();
             next_try = next_try.filter(|at| *at > Instant::now());
-            match self.look(now, &mut challenged, next_try.is_none()).await {
+            match self.open_if_needed(next_try.is_none()).await {
                 Ok(true) => {
                     backoff.reset();
-                    continue; // there is a new session
+                    continue; // a session was opened
                 }
                 Ok(false) => {}
                 Err(reason) => {
-                    tracing::warn!("no session for {}: {reason}", self.settings.service);
+                    tracing::warn!("cannot open a session for {}: {reason}", self.settings.service);
                     let until = Instant::now() + backoff.next_pause();
-                    self.trouble.send_replace(OpenFailure { reason, until });
+                    self.open_failure.send_replace(OpenFailure { reason, until });
                     next_try = Some(until);
                 }
             }
@@ -67,34 +86,48 @@ impl Shared {
         }
     }
 
-    /// Opens a session if one is needed. Returns whether it was opened, or why it could not be.
-    async fn look(
-        self: &Arc<Self>,
-        now: ChainPosition,
-        challenged: &mut ChallengedClaims,
-        may_open: bool,
-    ) -> Result<bool, String> {
+    /// Opens a session if one is needed, and returns whether it did. The error contains the reason for a failure.
+    async fn open_if_needed(&self, may_open: bool) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
-        let bound = self.asset.try_bind(&*self.channel).await;
-        self.refresh(now).await.map_err(failed)?;
-        self.check_commitments().map_err(failed)?;
-        self.doubt(now, challenged).map_err(failed)?;
-        // A failed binding stops new sessions, but must not delay challenges.
-        bound.map_err(failed)?;
+        self.asset.try_bind(&*self.channel).await.map_err(failed)?;
+        self.refresh().map_err(failed)?;
+        let now = self.channel.now();
         if !may_open || !self.needs_session(now) {
             return Ok(false);
         }
+        numbers::forget_old(&self.records, now.beat)
+            .await
+            .map_err(failed)?;
         self.open().await
     }
 
-    /// Updates the account's sessions for this service from the channel.
-    async fn refresh(&self, now: ChainPosition) -> Result<(), ChannelError> {
-        let all = self.channel.sessions_of(self.account)?.into_iter();
-        let own: Vec<SessionHeader> = all
-            .filter(|header| {
-                header.application == self.account.0[..] && header.service == self.settings.service
-            })
-            .collect();
+    fn refresh(&self) -> Result<(), ChannelError> {
+        self.load_sessions()?;
+        self.check_commitments()
+    }
+
+    /// Returns the sessions whose claims must be checked. Until an asset is chosen, they are not stored, because they
+    /// would stay unusable for requests.
+    fn sessions_to_check(&self) -> Result<Vec<Arc<Session>>, ChannelError> {
+        if self.asset.chosen().is_none() {
+            let headers = self.session_headers()?.into_iter();
+            return headers.map(|header| self.session(header).map(Arc::new)).collect();
+        }
+        self.refresh()?;
+        Ok(self.sessions.borrow().clone())
+    }
+
+    /// Reads the account's sessions for this service from the channel.
+    fn session_headers(&self) -> Result<Vec<SessionHeader>, ChannelError> {
+        let mut headers = self.channel.sessions_of(self.account)?;
+        headers.retain(|header| {
+            header.application == self.account.0[..] && header.service == self.settings.service
+        });
+        Ok(headers)
+    }
+
+    fn load_sessions(&self) -> Result<(), ChannelError> {
+        let own = self.session_headers()?;
         let known = self.sessions.borrow().clone();
         let is_same = own.len() == known.len()
             && known
@@ -113,10 +146,10 @@ impl Shared {
         }
         sessions.sort_by_key(|session| session.header.start);
         self.sessions.send_replace(sessions);
-        numbers::forget_old(&self.records, now.beat).await
+        Ok(())
     }
 
-    /// Releases the requests that wait for suppliers which have now committed.
+    /// Checks which suppliers have now committed, and releases the requests that were waiting for those commitments.
     fn check_commitments(&self) -> Result<(), ChannelError> {
         let sessions = self.sessions.borrow().clone();
         for session in sessions {
@@ -135,8 +168,9 @@ impl Shared {
     }
 
     fn session(&self, header: SessionHeader) -> Result<Session, ChannelError> {
-        let is_too_dear = self.settings.price_max.is_some_and(|most| header.price > most);
-        // The order that opens a session names no asset, so the owner of the service can change it while the order is in flight.
+        let is_too_expensive = self.settings.price_max.is_some_and(|most| header.price > most);
+        // The order that opens a session does not specify an asset, so the owner of the service can change the asset
+        // while the order is in flight.
         let is_other_asset = !self.asset.allows(&header.asset);
         let terms = self.channel.terms(&header.id)?;
         let mut lanes = Vec::new();
@@ -151,7 +185,7 @@ impl Shared {
             let offer = self.channel.offer_of(&header.service, account)?;
             let piece = offer.as_deref().and_then(Piece::of_offer);
             let lane = SessionSupplier::new(self.supplier(account), numbers, piece);
-            if is_too_dear || is_other_asset {
+            if is_too_expensive || is_other_asset {
                 lane.leave();
             }
             if terms.is_sampled() {
@@ -162,7 +196,7 @@ impl Shared {
         Ok(Session::new(header, terms, lanes))
     }
 
-    /// A supplier, shared by all sessions with its statistics.
+    /// Returns the supplier with its statistics, which all sessions share.
     pub(super) fn supplier(&self, account: Account) -> Arc<Supplier> {
         let mut suppliers = self.suppliers.lock();
         let known = suppliers
@@ -171,7 +205,7 @@ impl Shared {
         Arc::clone(known)
     }
 
-    /// A supplier where its offer says. None if it has no valid address.
+    /// Returns the supplier, updated with the address from its offer, or `None` if the address is invalid.
     fn supplier_at(&self, account: Account, address: &str) -> Option<Arc<Supplier>> {
         let base = Base::parse(address)?;
         let supplier = self.supplier(account);
@@ -179,13 +213,13 @@ impl Shared {
         Some(supplier)
     }
 
-    /// The same for the newest offer of the supplier.
+    /// Like `supplier_at`, using the supplier's latest offer.
     fn find(&self, account: Account) -> Result<Option<Arc<Supplier>>, ChannelError> {
         let address = self.channel.offer_of(&self.settings.service, account)?;
         Ok(address.and_then(|address| self.supplier_at(account, &address)))
     }
 
-    /// Suppliers that may be asked, with valid addresses.
+    /// Returns the allowed suppliers that have a valid address.
     fn offering(&self) -> Result<Vec<Arc<Supplier>>, ChannelError> {
         let allowed = &self.settings.suppliers;
         if !allowed.is_empty() {
@@ -209,39 +243,39 @@ impl Shared {
         }
     }
 
-    /// Opens a session. False if it is no longer needed after suppliers were probed.
+    /// Opens a session. Returns `false` if probing the suppliers shows that a new session is no longer needed.
     async fn open(&self) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
         for lane in self.lasting_lanes() {
-            self.find(lane.supplier.account).map_err(failed)?; // an unreachable one may have moved
+            self.find(lane.supplier.account).map_err(failed)?; // an unreachable supplier may have moved
         }
         let mut suppliers = self.choose_suppliers().map_err(failed)?;
         let service = self.acceptable_service()?;
         if self.are_too_many_idle() {
             return Err(format!(
-                "nobody takes requests in {IDLE_MAX} sessions, and another one would reserve still more money; next: wait until a \
-                 supplier serves again, or a session is over (`ordain-agent relay status`)"
+                "{IDLE_MAX} funded sessions already have no supplier that accepts requests, and a new \
+                 session would reserve more funds; next: wait until a supplier recovers or a session ends \
+                 (`ordain-agent relay status`)"
             ));
         }
         if self.is_anyone_lost() || suppliers.iter().any(|supplier| supplier.was_lost()) {
-            // Probed first, since the network may be down, and each session reserves money.
+            // Probe first, since the network may be down and each session reserves funds.
             suppliers = self.reachable(suppliers).await;
             if !self.needs_session(self.channel.now()) {
-                return Ok(false); // somebody is back
+                return Ok(false); // a supplier has recovered
             }
-            self.acceptable_service()?; // it may have changed during the probes
+            self.acceptable_service()?; // the service may have changed during the probes
         }
         if suppliers.is_empty() {
             let others = self.offering().map_err(failed)?;
             if others.iter().any(|supplier| supplier.base().is_none()) {
-                return Err(
-                    "the service is offered at an address of this machine; next: set Relay.Gateway.CallsLoopback if that is right"
-                        .to_owned(),
-                );
+                return Err("the service is offered at a loopback address; next: set Relay.Gateway.CallsLoopback if this \
+                     is intended"
+                    .to_owned());
             }
             return Err(
-                "no supplier that this gateway may use offers the service and takes requests; next: try again in a few \
-                 seconds, or see who offers it (`ordain-agent relay service list`)"
+                "no allowed supplier of the service is accepting requests; next: try again in a few seconds, \
+                 or list its suppliers (`ordain-agent relay service list`)"
                     .to_owned(),
             );
         }
@@ -249,14 +283,14 @@ impl Shared {
         match opening.await.map_err(failed)? {
             Code::Ok => Ok(true),
             Code::Poor => Err(format!(
-                "too little {} is staked and free; next: stake more (`ordain-agent relay stake`)",
+                "insufficient free stake in {}; next: stake more (`ordain-agent relay stake`)",
                 service.asset
             )),
-            code => Err(format!("the channel has refused the session: {code}")),
+            code => Err(format!("the channel rejected the session: {code}")),
         }
     }
 
-    /// The service, if its current asset and price are within the limits.
+    /// Returns the service if its current asset and price are within the limits.
     fn acceptable_service(&self) -> Result<Service, String> {
         let service = self.channel.service(&self.settings.service);
         let service = service.map_err(|error| error.to_string())?;
@@ -266,13 +300,14 @@ impl Shared {
         let Service { asset, price, .. } = &service;
         if !self.asset.allows(asset) {
             return Err(format!(
-                "a request costs {price} {asset}, but this gateway pays only in {chosen}; next: to pay in {asset}, name it in the \
-                 gateway's stake and highest price, as {asset}=AMOUNT"
+                "a request costs {price} {asset}, but this gateway pays only in {chosen}; next: to pay in \
+                 {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT"
             ));
         }
         if self.settings.price_max.is_some_and(|most| *price > most) {
             return Err(format!(
-                "a request costs {price} {asset}, which is more than this gateway pays; next: raise its highest price"
+                "a request costs {price} {asset}, which exceeds this gateway's maximum price; next: raise \
+                 the maximum price"
             ));
         }
         Ok(service)
@@ -282,7 +317,7 @@ impl Shared {
         let suppliers = suppliers.iter().map(|supplier| supplier.account.to_bytes());
         let challengers = self.settings.challengers.iter();
         OpenSession {
-            number: 0, // the order has it
+            number: 0, // assigned when the order is submitted
             service: self.settings.service.clone(),
             suppliers: suppliers.collect(),
             challengers: challengers.map(|account| account.to_bytes()).collect(),
@@ -296,30 +331,31 @@ impl Shared {
         !is_any_open && with_money.count() >= IDLE_MAX
     }
 
-    /// Chooses suppliers at random, and leaves out those that have failed recently if there are others.
+    /// Chooses suppliers at random, skipping recently failed ones if there are others.
     fn choose_suppliers(&self) -> Result<Vec<Arc<Supplier>>, ChannelError> {
-        let unwilling = self.unwilling();
+        let unavailable_suppliers = self.unavailable_suppliers();
         let mut allowed = self.offering()?;
         allowed.retain(|supplier| {
             let is_there = supplier.base().is_some() && !supplier.is_lost() && !supplier.is_left();
-            supplier.is_trusted() && is_there && !unwilling.contains(&supplier.account)
+            supplier.is_trusted() && is_there && !unavailable_suppliers.contains(&supplier.account)
         });
-        let rests = |supplier: &Arc<Supplier>| supplier.weight().is_none();
-        let (resting, well): (Vec<_>, Vec<_>) = allowed.into_iter().partition(rests);
+        let is_paused = |supplier: &Arc<Supplier>| supplier.weight().is_none();
+        let (resting, well): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_paused);
         let mut chosen = if well.is_empty() { resting } else { well };
         chosen.shuffle(&mut rand::rng());
         chosen.truncate(self.settings.suppliers_max);
         Ok(chosen)
     }
 
-    /// Suppliers that accept no requests in an open session. Another session with them would only reserve more money.
-    fn unwilling(&self) -> BTreeSet<Account> {
+    /// Returns the suppliers that accept no requests in an open session. Another session with them would only reserve
+    /// more funds.
+    fn unavailable_suppliers(&self) -> BTreeSet<Account> {
         let lanes = self.lasting_lanes().into_iter();
         let idle = lanes.filter(|lane| lane.is_idle());
         idle.map(|lane| lane.supplier.account).collect()
     }
 
-    /// Suppliers of all sessions that are not over.
+    /// Returns the suppliers of all sessions that have not ended.
     pub(super) fn lasting_lanes(&self) -> Vec<Arc<SessionSupplier>> {
         let (beat, sessions) = (self.channel.now().beat, self.sessions.borrow());
         let lasting = sessions
@@ -330,15 +366,15 @@ impl Shared {
             .collect()
     }
 
-    /// Challenges claims that count more requests than were signed or exceed `challenge_above`, and all sampled claims, whose
-    /// correct size the gateway does not know.
+    /// Challenges claims that count more requests than were signed or that exceed `challenge_above`. Also challenges
+    /// every sampled claim, because the gateway does not know its correct size.
     pub(super) fn doubt(
         self: &Arc<Self>,
         now: ChainPosition,
         challenged: &mut ChallengedClaims,
     ) -> Result<(), ChannelError> {
-        let sessions = self.sessions.borrow().clone();
-        for session in sessions {
+        let sessions = self.sessions_to_check()?;
+        for session in &sessions {
             let header = &session.header;
             if !(header.claim_end + 1..=header.challenge_end).contains(&now.beat) {
                 continue;
@@ -348,24 +384,19 @@ impl Shared {
                 if challenged.contains(&part) {
                     continue;
                 }
-                if let Some(count) = self.doubted(&session, lane)? {
+                if let Some(count) = self.doubted(session, lane)? {
                     challenged.insert(part.clone());
                     let path = random_path(&session.terms);
                     self.tasks.spawn(Arc::clone(self).challenge(part, count, path));
                 }
             }
         }
-        let is_known = |id: &Bytes| {
-            self.sessions
-                .borrow()
-                .iter()
-                .any(|session| session.header.id == *id)
-        };
+        let is_known = |id: &Bytes| sessions.iter().any(|session| session.header.id == *id);
         challenged.retain(|(id, _)| is_known(id));
         Ok(())
     }
 
-    /// The number of claimed requests, if the claim has to be challenged and was not yet.
+    /// Returns the number of claimed requests if the claim still needs to be challenged.
     pub(super) fn doubted(
         &self,
         session: &Session,
@@ -398,9 +429,11 @@ impl Shared {
             numbers: (0..NUMBERS).map(|_| rand::random_range(0..count)).collect(),
         };
         if challenge.path.is_empty() {
-            tracing::warn!("supplier {supplier} claims {count} requests, and has to show some of them");
+            tracing::warn!(
+                "requesting proofs from supplier {supplier} for a sample of its {count} claimed requests"
+            );
         } else {
-            tracing::info!("challenging the sample of {count} requests that supplier {supplier} claims");
+            tracing::info!("challenging the {count} sampled requests claimed by supplier {supplier}");
         }
         let message = signed(&self.key, CHALLENGE, self.channel.tag(), &challenge);
         let message = RelayMessage {
@@ -409,8 +442,10 @@ impl Shared {
         let submitting = self.channel.submit(&key, message);
         match self.over.run_until_cancelled(submitting).await {
             Some(Ok(Code::Ok | Code::Same)) | None => {}
-            Some(Ok(code)) => tracing::error!("the challenge of supplier {supplier} was refused: {code}"),
-            Some(Err(error)) => tracing::error!("supplier {supplier} was not challenged: {error}"),
+            Some(Ok(code)) => {
+                tracing::error!("the challenge against supplier {supplier} was rejected: {code}");
+            }
+            Some(Err(error)) => tracing::error!("cannot challenge supplier {supplier}: {error}"),
         }
     }
 }

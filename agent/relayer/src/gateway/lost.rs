@@ -15,7 +15,7 @@ use super::Shared;
 use super::supplier::Supplier;
 use crate::web::body::whole;
 
-/// Time limit of a probe, enough for a TLS handshake over long distances.
+/// Probe timeout, long enough for a long-distance TLS handshake.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Shared {
@@ -27,25 +27,25 @@ impl Shared {
         };
         if !was_lost {
             tracing::warn!(
-                "supplier {} gets no requests until it can be reached: {why}",
+                "supplier {} is unreachable and will receive no requests until it recovers: {why}",
                 supplier.account
             );
         }
-        let looking = Arc::clone(self).look_for(Arc::clone(supplier), pause);
-        self.tasks.spawn(looking);
+        let probing = Arc::clone(self).probe_until_reachable(Arc::clone(supplier), pause);
+        self.tasks.spawn(probing);
     }
 
-    /// Probes until it answers, or all its sessions are over.
-    async fn look_for(self: Arc<Self>, supplier: Arc<Supplier>, pause: Duration) {
-        let looking = async {
+    /// Probes the supplier until it responds or all its sessions have ended.
+    async fn probe_until_reachable(self: Arc<Self>, supplier: Arc<Supplier>, pause: Duration) {
+        let probing = async {
             sleep(pause).await;
             while self.is_needed(&supplier) && !self.can_reach(&supplier).await {
                 sleep(pause).await;
             }
         };
-        if self.over.run_until_cancelled(looking).await.is_some() {
+        if self.over.run_until_cancelled(probing).await.is_some() {
             supplier.find();
-            self.sessions.send_modify(|_| {}); // requests that wait for a session can go to it
+            self.sessions.send_modify(|_| {}); // requests waiting for a session can now use this supplier
         }
     }
 
@@ -54,7 +54,7 @@ impl Shared {
         lanes.iter().any(|lane| lane.supplier.account == supplier.account)
     }
 
-    /// Whether there is any answer at its address.
+    /// Whether the supplier's address returns any response.
     async fn can_reach(&self, supplier: &Supplier) -> bool {
         let uri = supplier.base().and_then(|base| base.join(&Uri::from_static("/")));
         let Some(uri) = uri else {
@@ -74,16 +74,16 @@ impl Shared {
         self.lasting_lanes().iter().any(|lane| lane.supplier.is_lost())
     }
 
-    /// Probes suppliers and returns those that answer. The others are paused.
+    /// Probes the suppliers and returns those that respond. The others are paused.
     pub(super) async fn reachable(&self, suppliers: Vec<Arc<Supplier>>) -> Vec<Arc<Supplier>> {
-        let looks = suppliers.into_iter().map(|supplier| async move {
+        let probes = suppliers.into_iter().map(|supplier| async move {
             let is_there = self.can_reach(&supplier).await;
             if !is_there {
                 supplier.failed();
             }
             is_there.then_some(supplier)
         });
-        let looks: Vec<_> = looks.collect();
-        join_all(looks).await.into_iter().flatten().collect()
+        let probes: Vec<_> = probes.collect();
+        join_all(probes).await.into_iter().flatten().collect()
     }
 }

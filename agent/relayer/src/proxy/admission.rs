@@ -1,4 +1,5 @@
-//! Where relays are checked, signed and counted, for all servers of a supplier: those of [`HttpProxy`](super::HttpProxy), and others.
+//! Verifies, signs and counts relays for all of a supplier's servers, whether or not they belong to
+//! [`HttpProxy`](super::HttpProxy).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,22 +28,23 @@ use crate::relay::{self, Hash, PayloadHash, RelayRequest, RelayResponse};
 use crate::web::body::Fault;
 
 pub(super) const OTHER_PAYLOAD: RelayError =
-    RelayError::Signature("its payload has not come in full, or is not the one that was signed");
+    RelayError::Signature("the request payload is incomplete or does not match the signature");
 
-const NO_REST: RelayError =
-    RelayError::Piece("the rest of this answer is gone; next: ask for the whole answer again");
+const NO_REST: RelayError = RelayError::Piece(
+    "the rest of this response is no longer available; next: request the whole response again",
+);
 
-/// Admits requests to the services of one account. It is the whole proxy of a supplier whose servers start by themselves.
+/// Admits requests to the services of one account. Acts as the entire proxy for a supplier that runs its own servers.
 pub struct Admission {
     channel: Arc<dyn Channel>,
     key: AccountKey,
     account: Account,
     meter: RelayMeter,
-    /// The lowest price of each service.
+    /// The minimum price of each service.
     prices: BTreeMap<String, u64>,
     /// The assets of these prices. A service without an entry is served for any asset.
     assets: BTreeMap<String, ServiceAsset>,
-    /// Tasks that wait to bind the assets.
+    /// Tasks that are waiting to bind the assets.
     binding: Mutex<JoinSet<()>>,
     waiting_max: usize,
     /// The current stream of served relays.
@@ -56,39 +58,41 @@ pub struct AdmittedRequest {
     admission: Arc<Admission>,
     session: Arc<MeteredSession>,
     pub(super) request: RelayRequest,
-    /// The request's reservation, and a slot in the queue, so the response never waits for the miner. None once it is
-    /// counted.
-    place: Option<(Reservation, OwnedPermit<Arc<Relay>>)>,
-    /// The application has got a piece of the response, and the back end has not failed. Then the request counts in any case.
+    /// The request's reservation and a queue slot, so that the response never waits for the miner. `None` once the
+    /// request is counted.
+    reserved: Option<(Reservation, OwnedPermit<Arc<Relay>>)>,
+    /// Whether the application has received part of the response and the back end has not failed. If this flag is set,
+    /// the request is counted even if it is dropped.
     has_begun: Arc<AtomicBool>,
-    /// None: the answer is paid as a whole.
+    /// `None` if the response is paid as a whole.
     pub(super) piece: Option<Piece>,
 }
 
 impl AdmittedRequest {
-    /// The session that pays for it, with its service and price.
+    /// Returns the session that pays for the request, including its service and price.
     pub fn session(&self) -> &SessionHeader {
         &self.session.header
     }
 
-    /// Signs the response. The application accepts no other.
+    /// Signs the response. The application rejects unsigned responses.
     pub fn sign(&self, payload_hash: &Hash) -> RelayResponse {
         let mut response = RelayResponse::new(&self.request.hash(), payload_hash);
         response.sign(&self.admission.key, self.admission.channel.tag());
         response
     }
 
-    /// Counts the request, so that it is claimed. To be called once the response was sent.
+    /// Counts the request so that it is claimed. Call this after the response has been sent.
     pub fn count(mut self, response: &RelayResponse) {
         self.claim(response);
     }
 
-    /// To be set while the application has a part of the response.
+    /// Returns the flag to set once the application has received part of the response.
     pub(super) fn has_begun(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.has_begun)
     }
 
-    /// Takes the rest of the answer to request `before`, if this request asks for it.
+    /// Takes the remainder of the response to request `before`, provided that this request's signed payload asks for
+    /// that remainder.
     pub(super) fn take_rest(&self, before: u64) -> Result<PausedResponse, RelayError> {
         let request = &self.request.request;
         if request.payload_hash != PayloadHash::of_next_piece(before).end()[..] {
@@ -100,16 +104,16 @@ impl AdmittedRequest {
             .ok_or(NO_REST)
     }
 
-    /// Keeps what follows this piece of an answer until it is asked for.
+    /// Stores the remainder of the response until it is requested.
     pub(super) fn keep(&self, rest: PausedResponse) -> Result<(), Fault> {
         self.admission.paused.keep(&self.request.request, rest)
     }
 
     fn claim(&mut self, response: &RelayResponse) {
-        if let Some((place, room)) = self.place.take() {
-            place.keep();
+        if let Some((reservation, permit)) = self.reserved.take() {
+            reservation.keep();
             self.admission.counts.served.inc();
-            room.send(Arc::new(relay::relay(&self.request, response)));
+            permit.send(Arc::new(relay::relay(&self.request, response)));
         }
     }
 }
@@ -119,14 +123,15 @@ impl Drop for AdmittedRequest {
         if self.has_begun.load(Ordering::Relaxed) {
             self.claim(&RelayResponse::default());
         }
-        if self.place.is_some() {
+        if self.reserved.is_some() {
             self.admission.counts.failed.inc();
         }
     }
 }
 
 impl Admission {
-    /// For services with the lowest price of each. Signs responses with `key`. The sessions manager has to use the same `meter`.
+    /// Creates an admission for the services in `prices`, which maps each to its minimum price. Responses are signed
+    /// with `key`. The sessions manager must use the same `meter`.
     pub fn new(
         channel: Arc<dyn Channel>,
         key: AccountKey,
@@ -148,7 +153,7 @@ impl Admission {
         }
     }
 
-    /// Serves these services only in sessions of their asset, from [`start`](StartStop::start) on.
+    /// Restricts these services to sessions in their asset, effective from [`start`](StartStop::start).
     #[must_use]
     pub fn with_assets(self, assets: BTreeMap<String, ServiceAsset>) -> Self {
         Self { assets, ..self }
@@ -162,8 +167,8 @@ impl Admission {
         }
     }
 
-    /// Checks a request and reserves its number. The signature is verified late, since it takes longest, but before the
-    /// reservation.
+    /// Validates a request and reserves its number. Signature verification is the slowest check, so it runs last before
+    /// the reservation.
     pub(super) fn check(
         &self,
         request: &RelayRequest,
@@ -188,40 +193,40 @@ impl Admission {
         }
         // An oversized leaf cannot be proven, which would forfeit the bond.
         if asked.payload_hash.len() != size_of::<Hash>() {
-            return Err(RelayError::Signature("its payload hash is not a SHA-256 hash"));
+            return Err(RelayError::Signature("the payload hash is not a SHA-256 hash"));
         }
         if request
             .payload_hash
             .is_some_and(|payload_hash| asked.payload_hash != payload_hash[..])
         {
             return Err(RelayError::Signature(
-                "its payload is not the one that was signed",
+                "the request payload does not match the signature",
             ));
         }
         if !request.is_signed_by(session.application, self.channel.tag()) {
             return Err(RelayError::Signature(
-                "the session's application has not signed the request",
+                "the request is not signed by the session's application",
             ));
         }
-        let place = self.meter.count(&session, asked.number)?;
-        Ok((session, place))
+        let reservation = self.meter.count(&session, asked.number)?;
+        Ok((session, reservation))
     }
 
-    /// Checks a request that will be served, and reserves what its claim needs.
+    /// Validates a request and reserves the resources for its claim.
     pub fn admit(self: &Arc<Self>, request: RelayRequest) -> Result<AdmittedRequest, RelayError> {
         self.admit_for(None, request)
     }
 
-    /// Like [`admit`](Self::admit), but only in sessions of `service`, if it is given.
+    /// Like [`admit`](Self::admit), but if `service` is given, admits only requests in sessions of that service.
     pub(super) fn admit_for(
         self: &Arc<Self>,
         service: Option<&str>,
         request: RelayRequest,
     ) -> Result<AdmittedRequest, RelayError> {
-        let taker = self.served.load_full().ok_or(RelayError::Busy)?;
-        let room = mpsc::Sender::clone(&taker).try_reserve_owned();
-        let room = room.map_err(|_| RelayError::Busy)?;
-        let (session, place) = self.check(&request)?;
+        let sender = self.served.load_full().ok_or(RelayError::Busy)?;
+        let permit = mpsc::Sender::clone(&sender).try_reserve_owned();
+        let permit = permit.map_err(|_| RelayError::Busy)?;
+        let (session, reservation) = self.check(&request)?;
         if service.is_some_and(|service| service != session.header.service) {
             return Err(RelayError::Service {
                 service: session.header.service.clone(),
@@ -233,7 +238,7 @@ impl Admission {
             piece: self.meter.piece(&session)?,
             session,
             request,
-            place: Some((place, room)),
+            reserved: Some((reservation, permit)),
             has_begun: Arc::default(),
         })
     }
@@ -267,8 +272,8 @@ impl StartStop for Admission {
 
 impl RelayerProxy for Admission {
     fn served_relays(&self) -> RelaysObservable {
-        let (taker, relays) = mpsc::channel(self.waiting_max);
-        self.served.store(Some(Arc::new(taker)));
+        let (sender, relays) = mpsc::channel(self.waiting_max);
+        self.served.store(Some(Arc::new(sender)));
         let relays = unfold(relays, |mut relays| async move {
             let relay = relays.recv().await?;
             Some((relay, relays))

@@ -1,4 +1,5 @@
-//! Keeps rejected orders from being replayed where the channel's rules do not: before version 3, and for modules of applications.
+//! Prevents the replay of rejected orders when the channel's rules allow it, which is the case before rules version 3
+//! and for custom modules.
 //!
 //! ```text
 //! try it on the replica ──rejected──> not sent
@@ -13,21 +14,21 @@ use tokio::time::timeout;
 
 use super::orders::ORDER;
 use super::{Member, MemberError};
-use state::fold::{Code, Source as _, Writes};
+use state::fold::{Code, Writes};
 use state::modules::{RulesVersion, asset, relay, setup};
 use state::store::StoreError;
 use state::wire::asset::{AssetMessage, Transfer, asset_message};
 use state::wire::relay::{Offer, RelayMessage, relay_message};
 
-/// Key of the number of the last order that was sent without the rules' protection.
+/// Key of the record that stores the number of the last order sent without replay protection.
 const EXPOSED: &[u8] = b"exposed order";
-/// How long a message that the replica rejects waits for blocks that may make it valid.
+/// How long to wait for new blocks that may make a message valid after the replica has rejected the message.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Ends the submission key of an order that voids a rejected one.
+/// Suffix of the submission key of an order that voids a rejected one.
 pub(super) const VOID: &str = "/void";
 const NOTE: &str = "voids a rejected order";
 
-/// An order that only uses up its number.
+/// An order that only consumes its number.
 enum Void {
     Transfer(AssetMessage),
     Offer(RelayMessage),
@@ -63,7 +64,7 @@ impl Member {
         Ok(code.filter(|code| *code != Code::Ok))
     }
 
-    /// Records the number of an order that is about to be sent. None: it was taken back.
+    /// Records the number of an order that is about to be sent. `None` means that it was cancelled.
     pub(super) async fn set_exposed(&self, number: Option<u64>) -> Result<(), StoreError> {
         if self.recorded_order()? == number {
             return Ok(());
@@ -76,12 +77,7 @@ impl Member {
     }
 
     fn recorded_order(&self) -> Result<Option<u64>, StoreError> {
-        let store = &self.0.store;
-        let value = store
-            .view()?
-            .get(EXPOSED)
-            .map_err(|error| store.error(error.to_string()))?;
-        value.map(|value| store.decode(EXPOSED, &value)).transpose()
+        self.0.store.read(EXPOSED)
     }
 
     /// The number of a rejected order that any member can still replay.
@@ -102,7 +98,7 @@ impl Member {
         Err(replayable(code))
     }
 
-    /// Uses up `number`. False: another order has used it, or the account has no harmless order to send.
+    /// Consumes `number`. Returns false if another order has used it, or the account has no harmless order to send.
     async fn void(&self, number: u64) -> Result<bool, MemberError> {
         let key = format!("{ORDER}{number}{VOID}");
         let submitter = &self.0.submitter;
@@ -120,8 +116,8 @@ impl Member {
         Ok(code != Code::OldNumber && self.next_order()? > number)
     }
 
-    /// A transfer to the account itself, or without money the end of an offer that was never made. From version 3 on the
-    /// transfer is of nothing, and its rejection uses up the number.
+    /// Builds a transfer to the account itself or, if it has no funds, the withdrawal of an offer that was never made.
+    /// From version 3, the transfer has amount zero and its rejection consumes the number.
     fn void_order(&self, number: u64) -> Result<Option<Void>, StoreError> {
         let (account, is_final) = (self.account(), self.rejections_are_final(asset::NAME));
         let (owned, unoffered) = self.0.replica.read(|state| {
@@ -155,17 +151,17 @@ impl Member {
         };
         let kind = Some(relay_message::Kind::Offer(self.sign_order(relay::OFFER, &offer)));
         let message = RelayMessage { kind };
-        // The setup may have left out the module since.
+        // The setup may have removed the module in the meantime.
         let rejection = self.rejection(relay::NAME, &message.encode_to_vec().into())?;
         Ok(rejection.is_none().then_some(Void::Offer(message)))
     }
 
-    /// Voids rejected orders whose callers have gone, or that could not be voided at first. Runs while the replica does.
+    /// Voids rejected orders whose callers are gone, or that could not be voided earlier. Runs until the replica stops.
     pub(super) async fn keep_voiding(self) {
         let mut position = self.0.replica.position();
         loop {
             if let Err(error) = self.void_leftover().await {
-                tracing::warn!("a rejected order cannot be voided; retrying at the next block: {error}");
+                tracing::warn!("cannot void a rejected order; retrying at the next block: {error}");
             }
             if position.changed().await.is_err() {
                 return;
@@ -192,6 +188,7 @@ impl Member {
 /// The error for a rejection that is not final.
 pub(super) fn replayable(code: Code) -> MemberError {
     MemberError::Open(format!(
-        "one copy was rejected with {code}, but under the channel's rules any member can submit it again, or has done so"
+        "one submission was rejected with {code}, but under the channel's rules any member can replay the \
+         order and may already have done so"
     ))
 }

@@ -1,4 +1,5 @@
-//! Messages that have to come to be in a block. The orderer puts each of them into one at once, and the agent may not see that.
+//! Crash tests for submitted messages. The orderer puts each message in a block immediately, but the agent may not see
+//! that block.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -31,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// The part of an agent that sends messages.
 struct Agent {
-    life: TaskGroup,
+    task_group: TaskGroup,
     submitter: Submitter,
 }
 
@@ -41,15 +42,18 @@ impl Agent {
     }
 
     fn start_as(client: Client, own: &Store) -> Self {
-        let life = TaskGroup::default();
+        let task_group = TaskGroup::default();
         let state = Store::on(InMemoryBackend::new(), Path::new("state")).unwrap();
         let rules = Rules::default();
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica, own.clone(), life.clone()).unwrap();
-        Self { life, submitter }
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+        let submitter = Submitter::start(client, replica, own.clone(), task_group.clone()).unwrap();
+        Self {
+            task_group,
+            submitter,
+        }
     }
 
-    /// Submits one message after the other, until all are sent or the disk has failed.
+    /// Submits the messages in sequence, until all are sent or the disk fails.
     async fn submit_all(&self, orderer: &FakeOrderer) {
         for number in 0..MESSAGES {
             let is_sent = async {
@@ -76,7 +80,7 @@ impl Agent {
     }
 }
 
-/// One that counts for nothing, and has a code nevertheless.
+/// Builds a message that has no effect but still gets a result code.
 fn message(number: usize) -> SetupMessage {
     let signed = SignedSetup {
         body: Bytes::copy_from_slice(&number.to_be_bytes()),
@@ -87,21 +91,21 @@ fn message(number: usize) -> SetupMessage {
     }
 }
 
-/// The envelopes that an orderer was sent.
+/// Returns the envelopes that the orderer received.
 fn ordered(orderer: &FakeOrderer) -> Vec<Bytes> {
     let blocks = orderer.blocks();
     let entries = blocks[1..].iter().map(|block| block.decode().unwrap().data);
     entries.flat_map(|data| data.unwrap_or_default().data).collect()
 }
 
-/// The envelopes on a disk that are to be in a block.
+/// Returns the pending envelopes stored on the disk.
 fn kept(own: &Store) -> Vec<Bytes> {
     let records = own.view().unwrap().scan(b"out/", b"out0", 99).unwrap();
     let read = |value: Vec<u8>| Submission::decode(&value[..]).unwrap().envelope;
     records.into_iter().map(|(_, value)| read(value)).collect()
 }
 
-/// Returns the steps of the disk. With `sees_blocks` false no message is ever done with before the restart.
+/// Returns the number of disk steps. If `sees_blocks` is false, no message completes before the restart.
 async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
     let faults = Faults {
         height_max: (!sees_blocks).then_some(1),
@@ -117,7 +121,7 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
     }
     let agent = Agent::start(address, &own);
     agent.submit_all(&orderer).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
     let steps = disk.steps() - begin;
 
     let own = open(&disk.survivor(steps));
@@ -126,16 +130,23 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
         let sent = ordered(&orderer);
         assert!(
             sent.iter().all(|sent| left.contains(sent)),
-            "sent before it was on disk"
+            "a message was sent before it was persisted"
         );
     }
     let (orderer, address) = orderer.start_beside(Faults::default()).await;
     let agent = Agent::start(address, &own);
     agent.wait_until_all_are_in_a_block().await;
     let sent = ordered(&orderer);
-    assert!(left.iter().all(|left| sent.contains(left)), "it is in no block");
-    assert_eq!(kept(&own), Vec::<Bytes>::new(), "it is done with");
-    agent.life.end().await;
+    assert!(
+        left.iter().all(|left| sent.contains(left)),
+        "a pending message is not in any block"
+    );
+    assert_eq!(
+        kept(&own),
+        Vec::<Bytes>::new(),
+        "no message should still be pending"
+    );
+    agent.task_group.end().await;
     steps
 }
 
@@ -143,15 +154,15 @@ async fn play(sees_blocks: bool, cut: Option<u64>) -> u64 {
 async fn a_message_is_on_disk_before_it_is_sent_and_comes_into_a_block_after_any_cut() {
     for sees_blocks in [false, true] {
         let play_in_time = |cut| timeout(TIMEOUT, play(sees_blocks, cut));
-        let steps = play_in_time(None).await.expect("it goes on");
+        let steps = play_in_time(None).await.expect("the scenario should complete");
         for cut in cuts(steps, CUTS_MAX) {
             let played = play_in_time(Some(cut)).await;
-            assert!(played.is_ok(), "cut {cut}: it does not go on");
+            assert!(played.is_ok(), "cut {cut}: the scenario timed out");
         }
     }
 }
 
-/// It could not see what becomes of them, and would send them for ever.
+/// Otherwise the agent would not recognise the messages in blocks, and would resend them forever.
 #[tokio::test]
 async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
     let faults = Faults {
@@ -163,16 +174,16 @@ async fn messages_that_are_left_are_signed_anew_after_a_new_certificate() {
     let own = open(&Disk::default());
     let agent = Agent::start(address, &own);
     agent.submit_all(&orderer).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
     assert_eq!(kept(&own).len(), MESSAGES);
     let (_orderer, address) = orderer.start_beside(Faults::default()).await;
     let agent = Agent::start_as(client_of("bank", &[address]), &own);
     let done = timeout(TIMEOUT, agent.wait_until_all_are_in_a_block()).await;
-    done.expect("they are done with");
-    agent.life.end().await;
+    done.expect("all messages should be included in a block");
+    agent.task_group.end().await;
 }
 
-/// The agent has read no block yet, and does not know by which rules the channel goes.
+/// The agent has not read any block yet, so the channel's rules version is unknown to it.
 #[tokio::test]
 async fn a_message_that_was_signed_for_older_rules_is_signed_anew() {
     let blocks = Chain::new(Rules::default()).sealed();
@@ -182,7 +193,9 @@ async fn a_message_that_was_signed_for_older_rules_is_signed_anew() {
         kind: Some(clock_message::Kind::Wake(Wake { until_beat: 20 })),
     };
     let submitted = agent.submitter.submit(b"wake", clock::NAME, &message);
-    let code = timeout(TIMEOUT, submitted).await.expect("it is in a block");
+    let code = timeout(TIMEOUT, submitted)
+        .await
+        .expect("the message should be included in a block");
     assert_eq!(code.unwrap(), Code::Ok);
-    agent.life.end().await;
+    agent.task_group.end().await;
 }

@@ -1,4 +1,5 @@
-//! Writers who share syncs, each with a number that it writes under two keys, and pages that come and go with it.
+//! Crash tests for concurrent writers that share syncs. Each writes a number under two keys, and replaces a large page
+//! with it.
 
 use std::iter::zip;
 use std::path::Path;
@@ -19,8 +20,8 @@ const CUTS_MAX: u64 = 300;
 const TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The last number that each writer was told is kept.
-type Told = [u64; WRITERS];
+/// The last acknowledged number of each writer.
+type Acked = [u64; WRITERS];
 
 fn key(writer: usize, name: &str) -> Vec<u8> {
     format!("{writer}/{name}").into_bytes()
@@ -30,7 +31,7 @@ fn page(writer: usize, number: u64) -> Vec<u8> {
     key(writer, &format!("page {number:02}"))
 }
 
-/// What a writer writes as one.
+/// Builds one atomic batch of a writer.
 fn batch(writer: usize, number: u64) -> Writes {
     let value = Some(number.to_be_bytes().to_vec());
     Writes::from([
@@ -41,39 +42,49 @@ fn batch(writer: usize, number: u64) -> Writes {
     ])
 }
 
-/// Goes on until all is written or the disk fails.
-async fn write_all(store: &Store) -> Told {
-    let mut told = Told::default();
+/// Writes until all rounds are done or the disk fails.
+async fn write_all(store: &Store) -> Acked {
+    let mut acked = Acked::default();
     for number in 1..=ROUNDS {
         let writes = (0..WRITERS).map(|writer| store.write(batch(writer, number)));
         let written = join_all(writes).await;
-        for (told, written) in zip(&mut told, &written) {
+        for (acked, written) in zip(&mut acked, &written) {
             if written.is_ok() {
-                *told = number;
+                *acked = number;
             }
         }
         if written.iter().any(Result::is_err) {
             break;
         }
     }
-    told
+    acked
 }
 
-fn check(store: &Store, told: Told, cut: u64) {
+fn check(store: &Store, acked: Acked, cut: u64) {
     let view = store.view().unwrap();
-    for (writer, told) in told.into_iter().enumerate() {
+    for (writer, acked) in acked.into_iter().enumerate() {
         let number = |name: &str| {
             let found = view.get(&key(writer, name)).unwrap();
             found.map_or(0, |value| u64::from_be_bytes(value.try_into().unwrap()))
         };
         let found = number("first");
-        assert!(found >= told, "cut {cut}: {told} was kept, and {found} is there");
-        assert!(found <= told + 1, "cut {cut}: nobody has written {found}");
-        assert_eq!(found, number("last"), "cut {cut}: half a batch");
+        assert!(
+            found >= acked,
+            "cut {cut}: {acked} was acknowledged, but found {found}"
+        );
+        assert!(
+            found <= acked + 1,
+            "cut {cut}: found {found}, which was never written"
+        );
+        assert_eq!(found, number("last"), "cut {cut}: batch was partially written");
         let pages = view.scan(&key(writer, "page"), &key(writer, "q"), 99).unwrap();
         let pages: Vec<_> = pages.into_iter().map(|(key, _)| key).collect();
         let expected = (found > 0).then(|| page(writer, found)).into_iter();
-        assert_eq!(pages, expected.collect::<Vec<_>>(), "cut {cut}: half a batch");
+        assert_eq!(
+            pages,
+            expected.collect::<Vec<_>>(),
+            "cut {cut}: batch was partially written"
+        );
     }
 }
 
@@ -87,13 +98,13 @@ async fn what_was_kept_survives_a_power_cut_and_the_rest_is_there_whole_or_not_a
         let disk = Disk::default();
         let store = open(&disk);
         disk.cut_after(cut);
-        let told = write_all(&store).await;
-        check(&open(&disk.survivor(cut)), told, cut);
-        // And once more, while the store is opened again.
+        let acked = write_all(&store).await;
+        check(&open(&disk.survivor(cut)), acked, cut);
+        // Cut the power again while the store is being reopened.
         let again = disk.survivor(cut);
         again.cut_after(cut % 16);
         drop(Store::on(again.clone(), "disk".as_ref()));
-        check(&open(&again.survivor(cut + 1)), told, cut);
+        check(&open(&again.survivor(cut + 1)), acked, cut);
     }
 }
 
@@ -113,7 +124,9 @@ async fn what_a_failing_disk_did_not_take_is_written_when_it_is_mended() {
             disk.fail(None);
         };
         let both = async { tokio::join!(store.write(batch(0, 2)), mending) };
-        let (written, ()) = timeout(TIMEOUT, both).await.expect("the store goes on by itself");
+        let (written, ()) = timeout(TIMEOUT, both)
+            .await
+            .expect("the store should recover automatically");
         written.unwrap();
         assert_eq!(store.trouble(), None, "{trouble:?}");
         for store in [&store, &open(&disk.survivor(0))] {

@@ -1,11 +1,11 @@
-//! From blocks to state: a function that every agent computes alike.
+//! The fold: a deterministic function that applies blocks to the state.
 //!
 //! ```text
 //! block ──> messages in order ──> modules: a code each, writes ──> clock ──> due entries ──> Folded
 //! ```
 //!
-//! Nothing here reads a clock, a disk or a network. Whoever drives it reads the state from a [`Source`] and keeps what comes
-//! back as one write. Source: `docs/spec/services.md` §1 and §7.
+//! This module does not access a clock, a disk or the network. The caller provides the state as a [`Source`] and stores
+//! the result in one atomic write. Source: `docs/spec/services.md` §1 and §7.
 
 mod message;
 mod module;
@@ -33,54 +33,54 @@ pub use module::{BlockCtx, Code, Module, beats};
 use state::{MessageEffects, due_until, module_of, read_due, scan};
 pub use state::{Source, SourceError, StateTx, Writes, key, record_key};
 
-/// Due entries that run at the end of one block; the rest follow in the next ones.
+/// Maximum number of due entries that run at the end of one block. The rest run in later blocks.
 const DUE_MAX: usize = 1000;
 
-/// Something that a module tells whoever follows the channel.
+/// An event that a module emits to the channel's subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub module: String,
     /// Name of the message in `data`, in the module's package.
     pub kind: String,
-    /// Encoded.
+    /// The encoded message.
     pub data: Bytes,
 }
 
-/// A block as the fold needs it.
+/// A parsed block, the input of the fold.
 #[derive(Debug)]
 pub struct BlockIn {
     pub number: u64,
-    /// The messages in it, by their place in the block. Other envelopes are left out.
+    /// The messages with their positions in the block. Other envelopes are omitted.
     pub messages: Vec<(usize, Message)>,
-    /// What is known of their signatures.
+    /// The signatures that have already been verified.
     checked: Arc<Verdicts>,
 }
 
-/// Signatures by accounts, and whether they are good.
+/// Verification results of account signatures.
 type Verdicts = BTreeMap<Claim, bool>;
 
-/// What a block comes to.
+/// The result of applying a block.
 #[derive(Debug, Default)]
 pub struct Folded {
-    /// To be kept as one.
+    /// Must be stored atomically.
     pub writes: Writes,
-    /// Of each message, by its place in the block.
+    /// The result code of each message, with its position in the block.
     pub codes: Vec<(usize, Code)>,
-    /// In their order, with the place of the message that they come from; none for what came at the end of the block.
+    /// The events in order, each with the position of its message, or `None` if it was emitted at the end of the block.
     pub events: Vec<(Option<usize>, Event)>,
-    /// The beat that its end has made.
+    /// The new beat, if the block advanced the clock.
     pub new_beat: Option<u64>,
 }
 
-/// Why a block cannot be folded. Nothing of it was kept.
+/// Why a block cannot be applied. None of its changes were stored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FoldError {
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// The channel has moved on to rules that this program does not have.
+    /// The channel has switched to rules that this program does not support.
     #[error(
-        "from block {block} on the channel goes by version {version} of the rules for `{module}`, which this program does \
-         not have; install a newer one, which goes on where this one has stopped"
+        "from block {block} onwards, the channel uses version {version} of the rules for `{module}`, which \
+         this agent does not support; install a newer version to resume from this block"
     )]
     NoRules {
         module: String,
@@ -96,18 +96,18 @@ pub struct Fold {
     rules: Rules,
 }
 
-/// The block under way.
+/// The block that is being applied.
 struct Run<'a> {
     source: &'a dyn Source,
     fault: RefCell<Option<SourceError>>,
     folded: Folded,
 }
 
-/// Those of a setup, by name.
+/// The modules of a setup, by name.
 type Modules = BTreeMap<&'static str, Arc<dyn Module>>;
 
 impl Fold {
-    /// For the channel with this tag, by these rules.
+    /// Creates the fold for the channel with this tag.
     pub fn new(channel: ChannelTag, rules: Rules) -> Self {
         Self { channel, rules }
     }
@@ -116,10 +116,10 @@ impl Fold {
         &self.channel
     }
 
-    /// Reads a block with these entries.
+    /// Parses the entries of a block.
     pub fn read(number: u64, entries: impl IntoIterator<Item = Bytes>) -> BlockIn {
         let entries = entries.into_iter().enumerate();
-        let messages = entries.filter_map(|(place, entry)| Some((place, Message::read(entry)?)));
+        let messages = entries.filter_map(|(tx_index, entry)| Some((tx_index, Message::read(entry)?)));
         BlockIn {
             number,
             messages: messages.collect(),
@@ -127,10 +127,10 @@ impl Fold {
         }
     }
 
-    /// Checks signatures of some blocks that come next, as far as the state before them tells by which keys: many together take
-    /// less time. [`fold`](Self::fold) checks the rest.
+    /// Verifies the signatures of upcoming blocks in one batch, which is faster. Covers only signatures whose keys can
+    /// be determined from the current state. [`fold`](Self::fold) verifies the rest.
     pub fn check<'a>(&self, source: &dyn Source, blocks: impl IntoIterator<Item = &'a mut BlockIn>) {
-        // A disk that fails here fails the fold too, which tells.
+        // A disk error is ignored here, because the fold will encounter and report it too.
         let (none, fault) = (Writes::new(), RefCell::default());
         let setup = setup::current(&StateTx::new(source, &none, &fault, setup::NAME));
         let Ok(modules) = self.modules(&setup, 0) else {
@@ -146,13 +146,13 @@ impl Fold {
                 claims.extend(found);
             }
         }
-        let checked = Arc::new(judge(claims));
+        let checked = Arc::new(verify_claims(claims));
         for block in blocks {
             block.checked = Arc::clone(&checked);
         }
     }
 
-    /// Folds the next block under the config that was in force before it.
+    /// Applies the next block, using the config that was active before it.
     pub fn fold(&self, source: &dyn Source, block: &BlockIn, config: &Bundle) -> Result<Folded, FoldError> {
         let mut run = Run {
             source,
@@ -173,19 +173,19 @@ impl Fold {
             checked: [&*block.checked, &checked],
             types: self.rules.types(),
         };
-        for (place, message) in &block.messages {
+        for (tx_index, message) in &block.messages {
             match (ctx.rules, message.channel) {
-                // The first release takes it for none.
+                // The first release does not recognise this as a message.
                 (RulesVersion::V1, Some(_)) => continue,
                 (RulesVersion::V1, None) => {}
                 (_, channel) if channel == Some(self.channel) => {}
                 _ => message.forget_organisation(),
             }
             let code = match modules.get(message.module.as_str()) {
-                Some(module) => run.apply(&**module, *place, message, &ctx)?,
+                Some(module) => run.apply(&**module, *tx_index, message, &ctx)?,
                 None => Code::Unknown,
             };
-            run.folded.codes.push((*place, code));
+            run.folded.codes.push((*tx_index, code));
             if code != Code::Ok && ctx.rules >= RulesVersion::V3 {
                 run.guarded(asset::NAME, |state| rejections::make_final(state, message, &ctx))?;
             }
@@ -201,7 +201,7 @@ impl Fold {
         Ok(run.folded)
     }
 
-    /// The modules of a setup by name. `setup` is always one of them.
+    /// Returns the modules of a setup by name, always including `setup`.
     fn modules(&self, setup: &Setup, block: u64) -> Result<Modules, FoldError> {
         let listed = setup
             .modules
@@ -220,7 +220,8 @@ impl Fold {
         Ok(found.map(|module| (module.name(), Arc::clone(module))).collect())
     }
 
-    /// What of a setup this program lacks, with the first block that needs it: to be said before that block comes.
+    /// Returns the rules of a setup that this program lacks, with the first block that needs them, so that they can be
+    /// reported in advance.
     pub fn missing(&self, setup: &Setup) -> Option<FoldError> {
         self.modules(setup, setup.from_block).err()
     }
@@ -236,7 +237,7 @@ impl Run<'_> {
         Ok(result)
     }
 
-    /// Keeps what is done, unless the module fails.
+    /// Runs `act` and keeps its changes, unless it panics.
     fn guarded(&mut self, module: &str, act: impl FnOnce(&mut StateTx<'_>)) -> Result<(), FoldError> {
         let mut state = StateTx::new(self.source, &self.folded.writes, &self.fault, module);
         let acted = catch_unwind(AssertUnwindSafe(|| act(&mut state)));
@@ -244,7 +245,7 @@ impl Run<'_> {
         self.check_store()?;
         match acted {
             Ok(()) => self.keep(None, done),
-            Err(_) => self.tell_failure(None, module),
+            Err(_) => self.emit_failure(None, module),
         }
         Ok(())
     }
@@ -252,7 +253,7 @@ impl Run<'_> {
     fn apply(
         &mut self,
         module: &dyn Module,
-        place: usize,
+        tx_index: usize,
         message: &Message,
         block: &BlockCtx<'_>,
     ) -> Result<Code, FoldError> {
@@ -262,14 +263,14 @@ impl Run<'_> {
         self.check_store()?;
         let code = judged.unwrap_or(Code::Panic);
         match code {
-            Code::Ok => self.keep(Some(place), done),
-            Code::Panic => self.tell_failure(Some(place), module.name()),
+            Code::Ok => self.keep(Some(tx_index), done),
+            Code::Panic => self.emit_failure(Some(tx_index), module.name()),
             _ => {}
         }
         Ok(code)
     }
 
-    /// Runs what is due up to `beat`.
+    /// Runs the entries that are due by `beat`.
     fn run_due(&mut self, beat: u64, modules: &Modules, block: &BlockCtx<'_>) -> Result<(), FoldError> {
         let (from, to) = due_until(beat);
         let due = scan(self.source, &[&self.folded.writes], (&from, &to), DUE_MAX)?;
@@ -286,26 +287,26 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn keep(&mut self, place: Option<usize>, done: MessageEffects) {
+    fn keep(&mut self, tx_index: Option<usize>, done: MessageEffects) {
         self.folded.writes.extend(done.writes);
-        let events = done.events.into_iter().map(|event| (place, event));
+        let events = done.events.into_iter().map(|event| (tx_index, event));
         self.folded.events.extend(events);
     }
 
-    fn tell_failure(&mut self, place: Option<usize>, module: &str) {
+    fn emit_failure(&mut self, tx_index: Option<usize>, module: &str) {
         let event = Event {
             module: module.to_owned(),
             kind: "HookFailed".to_owned(),
             data: Bytes::new(),
         };
-        self.folded.events.push((place, event));
+        self.folded.events.push((tx_index, event));
     }
 
     fn check_store(&self) -> Result<(), FoldError> {
         self.fault.take().map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Checks the accounts' signatures of a block that were not checked before.
+    /// Verifies the block's remaining account signatures.
     fn check_signatures(
         &self,
         channel: &ChannelTag,
@@ -320,11 +321,11 @@ impl Run<'_> {
             }
         }
         self.check_store()?;
-        Ok(judge(claims))
+        Ok(verify_claims(claims))
     }
 }
 
-/// The signatures that a message will ask for. None if its module fails.
+/// Returns the signatures that a message will need. The list is empty if its module panics.
 fn claims_of(
     module: &dyn Module,
     state: &StateTx<'_>,
@@ -335,15 +336,15 @@ fn claims_of(
     claimed.unwrap_or_default()
 }
 
-fn judge(mut claims: Vec<Claim>) -> Verdicts {
-    // Those of one account together, which costs less.
+fn verify_claims(mut claims: Vec<Claim>) -> Verdicts {
+    // Group the claims by account, which makes verification cheaper.
     claims.sort_unstable();
     claims.dedup();
     let verdicts = Claim::verify_each(&claims);
     claims.into_iter().zip(verdicts).collect()
 }
 
-/// The digests of the modules after a block: each covers what its module has written since the first block.
+/// Computes the module digests after a block. Each covers all writes of its module since the first block.
 pub fn digests(before: &[Digest], number: u64, writes: &Writes) -> Vec<Digest> {
     let mut changed: BTreeMap<&str, Sha256> = BTreeMap::new();
     for (key, value) in writes {

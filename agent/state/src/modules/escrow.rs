@@ -1,6 +1,7 @@
-//! What a setup may say about contracts that hold the money of assets on other chains.
+//! Constraints on a setup's escrow contracts, which hold the funds of assets on other chains.
 //!
-//! Version 1 of the rules asks for nothing here. Agents also ask before they send a setup, since that version cannot be taken back.
+//! Rules version 1 enforces none of these constraints and cannot be changed retroactively, so agents also check the
+//! constraints before submitting a setup.
 //!
 //! Source: `docs/spec/services.md` §1.3, §3.6.
 
@@ -13,18 +14,20 @@ use crate::wire::resolution::VoterRecord;
 use crate::wire::setup::asset::Source;
 use crate::wire::setup::{Asset, Setup, Voter};
 
-/// Voters with a release key whom one Ethereum transaction can make known to a contract. It may use 2^24 gas, and as many new voters
-/// take 10.4 million. Agents add a quarter; the tests of the contract compare.
+/// Maximum number of voters with a release key that one Ethereum transaction can register in a contract. A transaction
+/// may use 2^24 gas, and registering this many new voters uses 10.4 million gas. Agents add a 25% margin. The
+/// contract's tests check this bound.
 pub const RELEASE_KEYS_MAX: usize = 200;
 
-/// Why a setup cannot hold.
+/// Why a setup is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EscrowError {
-    /// Both would number their redemptions from 0 on, and the contract pays each number once.
+    /// Two assets share a contract. Both would number their redemptions from 0, and the contract pays each number only
+    /// once.
     SharedContract([String; 2]),
-    /// It names the smallest redemption of an asset that there is not.
+    /// The setup specifies a minimum redemption for an unknown asset.
     UnknownAsset(String),
-    /// So many voters have a release key.
+    /// Too many voters have a release key.
     TooManyKeys(usize),
 }
 
@@ -33,25 +36,26 @@ impl fmt::Display for EscrowError {
         match self {
             Self::SharedContract([one, other]) => write!(
                 f,
-                "the assets {one} and {other} have the same contract, which would pay only one of them; next: deploy a contract for \
-                 each"
+                "the assets {one} and {other} have the same contract, which can pay out only one asset; \
+                 next: deploy a separate contract for each asset"
             ),
             Self::UnknownAsset(name) => {
                 write!(
                     f,
-                    "it names the smallest redemption of {name}, and there is no such asset"
+                    "the setup specifies a minimum redemption for unknown asset {name}"
                 )
             }
             Self::TooManyKeys(count) => write!(
                 f,
-                "{count} voters have a release key, and a contract on Ethereum can be told of {RELEASE_KEYS_MAX} at a time; next: \
-                 leave out release_key where the others are enough"
+                "{count} voters have a release key, but an Ethereum contract update supports at most \
+                 {RELEASE_KEYS_MAX} keys; next: omit release_key for voters that are not needed to release \
+                 funds"
             ),
         }
     }
 }
 
-/// Whether a setup can follow the one before it.
+/// Checks that a setup may follow the previous one.
 pub fn check(state: &StateTx<'_>, setup: &Setup, last: &Setup) -> Result<(), EscrowError> {
     let is_known = |name: &str| setup.assets.iter().any(|asset| asset.name == name);
     let mut smallest = setup.modules.iter().filter_map(smallest_redemption_in);
@@ -60,7 +64,7 @@ pub fn check(state: &StateTx<'_>, setup: &Setup, last: &Setup) -> Result<(), Esc
     }
     let is_outside = |asset: &&Asset| matches!(asset.source, Some(Source::Outside(_)));
     let outside: Vec<_> = setup.assets.iter().filter(is_outside).collect();
-    // Those that have shared one before have to stay.
+    // Assets that already share a contract are exempt, since they cannot be removed.
     let is_new = |asset: &&&Asset| !last.assets.iter().any(|old| old.name == asset.name);
     for new in outside.iter().filter(is_new) {
         let mut others = outside.iter().filter(|other| other.name != new.name);
@@ -81,13 +85,13 @@ pub fn check(state: &StateTx<'_>, setup: &Setup, last: &Setup) -> Result<(), Esc
     Ok(())
 }
 
-/// How many voters have one.
+/// Returns the number of voters with a release key.
 fn release_keys(state: &StateTx<'_>) -> usize {
     let can_sign = |voter: &VoterRecord| voter.power > 0 && !voter.release_key.is_empty();
     voters(state).into_values().filter(can_sign).count()
 }
 
-/// Whether the contracts of a setup can still be told of all voters.
+/// Whether the list of voters is still small enough for the setup's contracts.
 pub(super) fn has_room(state: &StateTx<'_>, setup: &Setup) -> bool {
     let is_outside = |asset: &Asset| matches!(asset.source, Some(Source::Outside(_)));
     !setup.assets.iter().any(is_outside) || release_keys(state) <= RELEASE_KEYS_MAX
@@ -108,19 +112,12 @@ mod tests {
     use crate::wire::resolution::{Outcome, ValidatorJoin};
     use crate::wire::setup::Outside;
 
-    fn order(chain: &mut Chain, setup: &Setup) -> Code {
-        let message = chain.signed_setup(setup);
-        let codes = chain.send(vec![message]);
-        chain.send(Vec::new());
-        codes[0]
-    }
-
-    /// The next setup of a channel whose two voters hold ether.
+    /// Builds the next setup of a channel whose two voters hold ether.
     fn next(chain: &Chain) -> Setup {
         next_setup(chain, &[("bank", 1), ("north", 1)])
     }
 
-    /// With another asset that this contract holds.
+    /// Adds an asset that is held by this contract.
     fn add_asset(setup: &mut Setup, name: &str, contract: u8) {
         let outside = Outside {
             chain_id: 5,
@@ -133,33 +130,33 @@ mod tests {
         });
     }
 
-    /// The redemptions of each asset are numbered from 0 on, and a contract pays each number once.
+    /// Each asset's redemptions are numbered from 0, and a contract pays each number only once.
     #[test]
-    fn two_assets_cannot_have_the_same_contract() {
+    fn two_assets_cannot_share_a_contract() {
         let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
         for (contract, code) in [(7, Code::Bad), (8, Code::Ok)] {
             let mut next = next(&chain);
             add_asset(&mut next, "twin", contract);
-            assert_eq!(order(&mut chain, &next), code);
+            assert_eq!(chain.activate(&next), code);
         }
     }
 
     #[test]
-    fn assets_that_have_shared_a_contract_before_do_not_keep_a_channel_from_newer_setups() {
+    fn previously_shared_contract_does_not_block_new_setups() {
         let mut chain = Chain::bare(Rules::default());
         let mut shared = next(&chain);
         add_asset(&mut shared, "twin", 7);
         RulesVersion::V1.name_in(&mut shared);
-        assert_eq!(order(&mut chain, &shared), Code::Ok, "the first rules allow it");
+        assert_eq!(chain.activate(&shared), Code::Ok, "the first rules allow it");
         for _ in 0..2 {
             let mut raised = next(&chain);
             add_asset(&mut raised, "twin", 7);
-            assert_eq!(order(&mut chain, &raised), Code::Ok);
+            assert_eq!(chain.activate(&raised), Code::Ok);
         }
     }
 
     #[test]
-    fn redemptions_below_the_smallest_one_of_the_setup_are_refused() {
+    fn redemption_below_the_minimum_is_rejected() {
         let mut chain = channel(Rules::default(), &[("bank", 1), ("north", 1)]);
         let item = full(CREDIT_ACCOUNT, &deposit(1, 100), 1, 1);
         let votes = ["bank", "north"].map(|by| vote(by, 1, vec![item.clone()]));
@@ -167,15 +164,15 @@ mod tests {
         for (asset, code) in [("nothing", Code::Bad), (ETHER, Code::Ok)] {
             let mut next = next(&chain);
             next.modules.push(setup::smallest_redemption(asset, 10));
-            assert_eq!(order(&mut chain, &next), code, "{asset}");
+            assert_eq!(chain.activate(&next), code, "{asset}");
         }
         assert_eq!(redeem(&mut chain, &key(1), 9), Code::Bad);
         assert_eq!(redeem(&mut chain, &key(1), 10), Code::Ok);
     }
 
-    /// The first release takes the amount for the version of a module that it lacks.
+    /// The first release interprets the amount as the version of a module that it lacks.
     #[test]
-    fn a_smallest_redemption_stops_agents_where_the_first_rules_are_in_force() {
+    fn minimum_redemption_stops_agents_under_rules_version_1() {
         let chain = Chain::new(Rules::default());
         let mut named = next(&chain);
         named.modules.push(setup::smallest_redemption(ETHER, 10));
@@ -196,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_voters_get_a_release_key_than_a_contract_can_be_told_of() {
+    fn release_keys_are_limited_to_the_contract_capacity() {
         let chain = Chain::new(Rules::default());
         let last = chain.read(setup::current);
         for (count, is_sound) in [(RELEASE_KEYS_MAX, true), (RELEASE_KEYS_MAX + 1, false)] {
@@ -213,16 +210,16 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_for_one_voter_too_many_fails() {
-        // The first rules take names that no organisation has.
+    fn vote_to_exceed_the_voter_limit_fails() {
+        // Rules version 1 accepts names of unknown organisations.
         let mut chain = Chain::bare(Rules::default());
         let mut full_list = next(&chain);
         full_list.voters = voters_with_keys(RELEASE_KEYS_MAX);
         RulesVersion::V1.name_in(&mut full_list);
-        assert_eq!(order(&mut chain, &full_list), Code::Ok);
+        assert_eq!(chain.activate(&full_list), Code::Ok);
         let mut raised = next(&chain);
         raised.voters.clear();
-        assert_eq!(order(&mut chain, &raised), Code::Ok);
+        assert_eq!(chain.activate(&raised), Code::Ok);
         let join = ValidatorJoin {
             organisation: "south".to_owned(),
             power: 1,

@@ -1,14 +1,15 @@
-//! Limits permanent records that cost nothing to create, from version 3 of the rules on.
+//! Limits permanent records that cost nothing to create, starting with rules version 3.
 //!
-//! Accounts are free too, so a record counts against the organisation that sends the envelope: `quota/{kind}/{organisation}` in
-//! the record's module. No organisation can use up the quota of another.
+//! Accounts also cost nothing to create, so a record counts against the organisation that sends the envelope. The count
+//! is stored under `quota/{kind}/{organisation}` in the record's module. No organisation can use up another
+//! organisation's quota.
 //!
 //! Source: `docs/spec/services.md` §1.5.
 
 use super::RulesVersion;
 use crate::fold::{BlockCtx, Code, Message, StateTx, key};
 
-/// How many records of one kind an organisation may create.
+/// Maximum number of records of one kind that an organisation may create.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quota {
     pub(super) kind: &'static str,

@@ -1,7 +1,8 @@
-//! Makes rejections final, from version 3 of the rules on.
+//! Makes rejections final, starting with rules version 3.
 //!
-//! A rejected message is public in its block, and any member can submit it again. So a correctly signed order uses up its number
-//! whatever its code. This also holds while the setup lacks the order's module, since a later setup may add it.
+//! A rejected message is public in its block, and any member can resubmit it. A correctly signed order therefore uses
+//! up its number regardless of its result code. This applies even while the setup lacks the order's module, since a
+//! later setup may add it.
 //!
 //! Source: `docs/spec/services.md` §1.1.
 
@@ -11,18 +12,18 @@ use crate::fold::{BlockCtx, Message, StateTx};
 use crate::wire::asset::asset_message::Kind;
 use crate::wire::asset::{AssetMessage, Order};
 
-/// How far above the next number a rejected one is still used up. Without a bound, one order with the highest number would lock
-/// its account permanently.
+/// Maximum distance between the next order number and the number of a rejected order that is still consumed. Without
+/// this bound, one order with the highest number would lock its account permanently.
 const SKIPPED_MAX: u64 = 1 << 32;
 
-/// The field that the bodies of all built-in orders begin with.
+/// The first field of every built-in order body.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Numbered {
     #[prost(uint64, tag = "1")]
     number: u64,
 }
 
-/// Ensures that a rejected message is never executed later. `state` belongs to the module `asset`.
+/// Ensures that a rejected message is never executed later. `state` belongs to the `asset` module.
 pub(crate) fn make_final(state: &mut StateTx<'_>, message: &Message, block: &BlockCtx<'_>) {
     let order = match message.module.as_str() {
         asset::NAME => match block
@@ -55,7 +56,8 @@ fn void_order(state: &mut StateTx<'_>, purpose: Purpose, order: &Order, block: &
     }
 }
 
-/// The next number once `rejected` is used up. A number above `next` would become valid later, so it uses up the lower ones too.
+/// Returns the next valid number after `rejected` is consumed. A number above `next` would become valid later, so
+/// rejecting it also consumes all lower numbers.
 pub(super) fn next_after(rejected: u64, next: u64) -> Option<u64> {
     let skipped = rejected.checked_sub(next)?;
     rejected.checked_add(1).filter(|_| skipped < SKIPPED_MAX)
@@ -172,6 +174,15 @@ mod tests {
             Code::Ok,
             "the highest number has not locked the account"
         );
+    }
+
+    #[test]
+    fn rejected_orders_of_an_account_cost_one_record() {
+        let mut chain = Chain::new(Rules::default());
+        let before = chain.state.len();
+        let orders = (0..5).map(|number| transfer(&chain, &key(1), number)).collect();
+        assert_eq!(chain.send(orders), [Code::Poor; 5]);
+        assert_eq!(chain.state.len(), before + 1);
     }
 
     #[test]

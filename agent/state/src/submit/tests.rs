@@ -1,4 +1,4 @@
-//! A message that was sent may come into a block at any time, whatever orderers have answered.
+//! A sent message may reach a block at any time, regardless of the orderers' responses.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,6 +12,7 @@ use super::sending::EARLIER_MAX;
 use super::*;
 use crate::crash::disk::{Disk, Trouble};
 use crate::crash::open;
+use crate::fold::Source as _;
 use crate::modules::{Rules, asset};
 use crate::testing::{Chain, EURO, MATERIAL, client_of, key};
 use crate::wire::asset::{AssetMessage, Issue, asset_message};
@@ -20,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const KEY: &[u8] = b"issue";
 
-/// A second copy is `OLD_NUMBER`.
+/// Builds an issue. A second copy gets `OLD_NUMBER`.
 fn issue() -> AssetMessage {
     let issue = Issue {
         asset: EURO.to_owned(),
@@ -33,7 +34,7 @@ fn issue() -> AssetMessage {
     }
 }
 
-/// Waits while the disk is full.
+/// Opens a store whose writes wait while the disk is full.
 fn waiting_store(disk: &Disk) -> Store {
     let disk = disk.clone();
     let open = move || -> Result<_, DatabaseError> { Builder::new().create_with_backend(disk.clone()) };
@@ -43,22 +44,31 @@ fn waiting_store(disk: &Disk) -> Store {
 struct Bank {
     submitter: Submitter,
     own: Store,
-    life: TaskGroup,
+    task_group: TaskGroup,
 }
 
 impl Bank {
     fn start(orderer: SocketAddr, own: Store) -> Self {
-        let (life, client) = (TaskGroup::default(), client_of("bank", &[orderer]));
+        let (task_group, client) = (TaskGroup::default(), client_of("bank", &[orderer]));
         let (state, rules) = (open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica, own.clone(), life.clone()).unwrap();
-        Self { submitter, own, life }
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+        let submitter = Submitter::start(client, replica, own.clone(), task_group.clone()).unwrap();
+        Self {
+            submitter,
+            own,
+            task_group,
+        }
     }
 
     async fn follows(&self, chain: &Chain) {
         let mut position = self.submitter.0.replica.position();
         let seen = position.wait_for(|position| position.height >= chain.height);
-        drop(timeout(TIMEOUT, seen).await.expect("it follows").unwrap());
+        drop(
+            timeout(TIMEOUT, seen)
+                .await
+                .expect("the replica follows the chain")
+                .unwrap(),
+        );
     }
 
     fn submit(&self) -> tokio::task::JoinHandle<Result<Code, StoreError>> {
@@ -72,7 +82,9 @@ impl Bank {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(TIMEOUT, waiting).await.expect("it comes to that");
+        timeout(TIMEOUT, waiting)
+            .await
+            .expect("the condition holds in time");
     }
 
     fn record(&self) -> Option<Submission> {
@@ -81,9 +93,9 @@ impl Bank {
     }
 }
 
-/// Its caller would issue again.
+/// Otherwise the caller would issue again.
 #[tokio::test]
-async fn a_copy_that_comes_into_a_block_after_another_one_was_refused_counts() {
+async fn earlier_copy_counts_if_ordered_after_a_later_refusal() {
     let chain = Chain::new(Rules::default());
     let faults = Faults {
         lose: Some(0),
@@ -95,17 +107,21 @@ async fn a_copy_that_comes_into_a_block_after_another_one_was_refused_counts() {
     bank.follows(&chain).await;
     let issued = bank.submit();
     bank.until(|open| open.may_be_ordered).await;
-    let first = bank.record().expect("it is on disk").envelope;
+    let first = bank.record().expect("the message is stored").envelope;
     bank.until(|open| open.refusal.is_some()).await;
     orderer.append(vec![first]);
-    let code = timeout(TIMEOUT, issued).await.expect("it ends").unwrap();
+    let code = timeout(TIMEOUT, issued)
+        .await
+        .expect("the submission completes")
+        .unwrap();
     assert_eq!(code.unwrap(), Code::Ok);
-    bank.life.end().await;
+    bank.task_group.end().await;
 }
 
-/// Orderers refuse an expired certificate until somebody replaces it. The message and all behind it would wait for ever.
+/// Orderers reject an expired certificate until it is replaced. Otherwise the message and all later ones would wait
+/// forever.
 #[tokio::test]
-async fn a_message_that_was_refused_many_times_is_signed_with_a_new_certificate() {
+async fn repeatedly_refused_message_is_signed_with_a_new_certificate() {
     let address = SocketAddr::from(([127, 0, 0, 1], devnet::ports::free().unwrap()));
     let bank = Bank::start(address, open(&Disk::default()));
     let data = Bytes::from(issue().encode_to_vec());
@@ -132,18 +148,18 @@ async fn a_message_that_was_refused_many_times_is_signed_with_a_new_certificate(
         refusal: Mutex::default(),
     };
     assert!(!bank.submitter.is_own(&last.envelope));
-    let signed = bank.submitter.sign_anew(KEY, last.clone(), &progress).await;
+    let signed = bank.submitter.sign_again(KEY, last.clone(), &progress).await;
     assert!(bank.submitter.is_own(&signed.envelope));
     assert_eq!(
         signed.earlier_tx_ids.last(),
         Some(&last.tx_id),
         "it may be in a block"
     );
-    bank.life.end().await;
+    bank.task_group.end().await;
 }
 
 #[tokio::test]
-async fn what_no_orderer_has_got_can_be_taken_back() {
+async fn unsent_message_can_be_withdrawn() {
     let chain = Chain::new(Rules::default());
     let address = SocketAddr::from(([127, 0, 0, 1], devnet::ports::free().unwrap()));
     let bank = Bank::start(address, open(&Disk::default()));
@@ -152,7 +168,7 @@ async fn what_no_orderer_has_got_can_be_taken_back() {
     assert!(bank.submitter.take_back(KEY).await);
     assert_eq!(bank.record(), None, "a restart would send it");
     issued.await.unwrap().unwrap_err();
-    bank.life.end().await;
+    bank.task_group.end().await;
 
     let faults = Faults {
         lose: Some(0),
@@ -164,12 +180,12 @@ async fn what_no_orderer_has_got_can_be_taken_back() {
     let _issued = bank.submit();
     bank.until(|open| open.may_be_ordered).await;
     assert!(!bank.submitter.take_back(KEY).await, "it can come into a block");
-    bank.life.end().await;
+    bank.task_group.end().await;
 }
 
-/// What a guard answers to an old state must not wait for room.
+/// A guard's response to an old state must not wait for free disk space.
 #[tokio::test]
-async fn a_message_that_needs_no_record_is_sent_while_the_disk_is_full() {
+async fn unrecorded_message_is_sent_while_the_disk_is_full() {
     let chain = Chain::new(Rules::default());
     let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
     let disk = Disk::default();
@@ -179,7 +195,9 @@ async fn a_message_that_needs_no_record_is_sent_while_the_disk_is_full() {
     let recorded = bank.submit();
     let message = issue();
     let submitted = bank.submitter.submit_unrecorded(b"other", asset::NAME, &message);
-    let code = timeout(TIMEOUT, submitted).await.expect("it gets through");
+    let code = timeout(TIMEOUT, submitted)
+        .await
+        .expect("the message is delivered");
     assert_eq!(code.unwrap(), Code::Ok);
     assert_eq!(
         orderer.blocks().len() as u64,
@@ -187,12 +205,12 @@ async fn a_message_that_needs_no_record_is_sent_while_the_disk_is_full() {
         "the other one waits"
     );
     recorded.abort();
-    bank.life.end().await;
+    bank.task_group.end().await;
 }
 
-/// Its sender would see nothing of it, and the next start would carry it out.
+/// Otherwise the message would be invisible to its sender, and the next start would execute it.
 #[tokio::test]
-async fn a_message_that_waits_for_the_disk_is_listed_and_can_be_taken_back() {
+async fn message_waiting_for_the_disk_is_listed_and_withdrawable() {
     let chain = Chain::new(Rules::default());
     let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
     let disk = Disk::default();
@@ -205,8 +223,10 @@ async fn a_message_that_waits_for_the_disk_is_listed_and_can_be_taken_back() {
     assert!(!is_taken, "the disk does not take that either");
     disk.fail(None);
     let ended = bank.submitter.wait_for_all(KEY);
-    timeout(TIMEOUT, ended).await.expect("the disk has room again");
+    timeout(TIMEOUT, ended)
+        .await
+        .expect("the disk has free space again");
     assert_eq!(bank.record(), None);
     assert_eq!(orderer.blocks().len() as u64, chain.height);
-    bank.life.end().await;
+    bank.task_group.end().await;
 }

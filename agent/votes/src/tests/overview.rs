@@ -1,4 +1,4 @@
-//! What people see of resolutions.
+//! Tests the overview of resolutions.
 
 use prost::Message as _;
 
@@ -10,13 +10,13 @@ use state::modules::resolution::{KV_SET, VALIDATOR_REMOVE, id_of};
 use state::wire::resolution::ValidatorRemove;
 
 #[tokio::test]
-async fn a_resolution_is_found_by_its_first_digits_with_those_who_have_voted_and_are_missing() {
+async fn prefix_search_lists_cast_and_missing_votes() {
     let channel = Channel::new(Faults::default(), &[("bank", 1), ("north", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let price = kv_set("price", "7", 1);
     let id = hex::encode(id_of(KV_SET, &price.encode_to_vec()));
     let find = |digits: &str| agent.listeners.find(digits, 9).unwrap();
-    assert!(find(&id).is_empty(), "nobody knows it");
+    assert!(find(&id).is_empty(), "the resolution should be unknown");
     let voted = agent.listeners.vote(KV_SET, &price.encode_to_vec()).await;
     voted.unwrap();
     until(|| agent.cast(KV_SET, &price).attempt == 1).await;
@@ -36,18 +36,18 @@ async fn a_resolution_is_found_by_its_first_digits_with_those_who_have_voted_and
     let other = vote("north", 1, vec![full(KV_SET, &price, 1, 1)]);
     channel.orderer.append(vec![other]);
     until(|| agent.listeners.waiting() == 0).await;
-    assert!(find("").is_empty(), "it is done");
+    assert!(find("").is_empty(), "a decided resolution should not be listed");
     let found = find(&id.to_uppercase());
     assert!(matches!(found[0].stage, Stage::Done { .. }), "{found:?}");
     assert_eq!(find(&id[..63]), found);
     for digits in ["x", "0x", &format!("{id}00"), "ü"] {
         assert!(find(digits).is_empty(), "{digits}");
     }
-    agent.life.end().await;
+    agent.task_group.end().await;
 }
 
 #[tokio::test]
-async fn what_could_not_be_carried_out_is_shown_with_the_reason() {
+async fn failed_resolution_is_listed_with_reason() {
     let channel = Channel::new(Faults::default(), &[("bank", 1)]).await;
     let agent = channel.agent("bank", Disk::default()).await;
     let remove = ValidatorRemove {
@@ -61,5 +61,5 @@ async fn what_could_not_be_carried_out_is_shown_with_the_reason() {
         _ => false,
     };
     until(|| agent.listeners.find("", 9).unwrap().iter().any(has_failed)).await;
-    agent.life.end().await;
+    agent.task_group.end().await;
 }

@@ -1,7 +1,7 @@
 //! Idemix MSPs and their anonymous identities (`docs/spec/rules.md` §10.4).
 //!
-//! The crate `idemix` does the cryptography. Without this crate's feature `idemix`, configs with such an MSP are accepted and
-//! none of its identities is.
+//! The `idemix` crate implements the cryptography. If the `idemix` feature is disabled, configs with an Idemix MSP are
+//! accepted, but all identities of that MSP are rejected.
 
 #[cfg(not(feature = "idemix"))]
 #[path = "disabled.rs"]
@@ -33,7 +33,7 @@ const ROLE_ADMIN: u8 = 2;
 const ROLE_CLIENT: u8 = 4;
 const ROLE_PEER: u8 = 8;
 
-/// What is wrong with an Idemix MSP or identity.
+/// An error in an Idemix MSP or identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdemixError {
     #[error("Idemix requires a channel capability from V1_1 to V2_0, and is not available with V3_0")]
@@ -50,9 +50,9 @@ pub enum IdemixError {
     Pseudonym(#[source] scheme::Error),
     #[error("invalid Idemix credential proof: {0}")]
     Proof(#[source] scheme::Error),
-    #[error("the Idemix credential proof was made for another pseudonym")]
+    #[error("the Idemix credential proof belongs to a different pseudonym")]
     PseudonymMismatch,
-    #[error("the MSP is an Idemix MSP, and this operation requires an X.509 identity")]
+    #[error("this operation requires an X.509 identity, but the MSP is an Idemix MSP")]
     NotX509,
 }
 

@@ -9,25 +9,25 @@ use x509_parser::extensions::{CertificatePolicies, InhibitAnyPolicy, PolicyConst
 
 use super::chain::Chain;
 
-/// The policy that stands for all, as the content of its identifier.
+/// The encoded identifier of `anyPolicy`.
 const ANY: &[u8] = &[0x55, 0x1d, 0x20, 0];
 
 type Policy = Box<[u8]>;
 
-/// What a certificate says about policies.
+/// The policy extensions of a certificate.
 #[derive(Debug, Default)]
 pub(crate) struct PolicyRules {
     policies: BTreeSet<Policy>,
-    /// Policies of the issuer, and what the subject calls each.
+    /// Pairs of issuer domain policy and subject domain policy.
     mappings: Vec<(Policy, Policy)>,
-    /// So many certificates below, none may be without a policy.
+    /// Number of further certificates after which an explicit policy is required.
     explicit_after: Option<u32>,
-    /// So many certificates below, mappings end the policies that they name.
+    /// Number of further certificates after which a mapping removes the policy that it names.
     no_mapping_after: Option<u32>,
-    /// So many certificates below, the policy for all counts no more.
+    /// Number of further certificates after which `anyPolicy` no longer matches.
     no_any_after: Option<u32>,
-    /// One of the extensions that state rules is critical.
-    pub(crate) insists: bool,
+    /// Whether any extension that constrains policies is critical.
+    pub(crate) is_critical_constraint: bool,
 }
 
 impl PolicyRules {
@@ -55,14 +55,14 @@ impl PolicyRules {
         self.no_any_after = Some(found.skip_certs);
     }
 
-    /// The policies that go on from those above.
-    fn go_on(&self, above: &ValidPolicies, any_counts: bool) -> ValidPolicies {
-        let goes_on =
+    /// Returns the policies from `above` that remain valid at this certificate.
+    fn propagate(&self, above: &ValidPolicies, any_counts: bool) -> ValidPolicies {
+        let is_inherited =
             |policy: &Policy| above.0.contains_key(ANY) || above.continued().any(|one| one == policy);
         let own = self
             .policies
             .iter()
-            .filter(|policy| ***policy != *ANY && goes_on(policy));
+            .filter(|policy| ***policy != *ANY && is_inherited(policy));
         let mut valid = ValidPolicies(
             own.map(|policy| (policy.clone(), [policy.clone()].into()))
                 .collect(),
@@ -76,7 +76,7 @@ impl PolicyRules {
         valid
     }
 
-    /// Renames policies for the certificates below; false for a mapping that must not be.
+    /// Applies the policy mappings for subsequent certificates. Returns false if a mapping is illegal.
     fn rename(&self, valid: &mut ValidPolicies, may_map: bool) -> bool {
         if !may_map {
             for (issuer, _) in &self.mappings {
@@ -100,7 +100,7 @@ impl PolicyRules {
     }
 }
 
-/// The policies that hold down to some certificate, each with the names under which it may go on.
+/// The policies that are valid down to a certificate, each with the policies that may continue it.
 struct ValidPolicies(BTreeMap<Policy, BTreeSet<Policy>>);
 
 impl ValidPolicies {
@@ -112,11 +112,11 @@ impl ValidPolicies {
 /// True if the policies along `chain` satisfy its certificates, or none requires any.
 pub(crate) fn hold(chain: &Chain) -> bool {
     let mut rules = chain.iter().map(|link| &link.extensions().policy_rules);
-    !rules.any(|rules| rules.insists) || hold_strictly(chain)
+    !rules.any(|rules| rules.is_critical_constraint) || check_policies(chain)
 }
 
-fn hold_strictly(chain: &Chain) -> bool {
-    // What the root says about policies does not count.
+fn check_policies(chain: &Chain) -> bool {
+    // The root's policy extensions are ignored.
     let Some((_, [leaf, authorities @ ..])) = chain.split_last() else {
         return true;
     };
@@ -128,7 +128,7 @@ fn hold_strictly(chain: &Chain) -> bool {
         let is_self_issued = authority.raw_issuer() == authority.raw_subject();
         valid = valid
             .filter(|_| !rules.policies.is_empty())
-            .map(|above| rules.go_on(&above, any > 0 || is_self_issued));
+            .map(|above| rules.propagate(&above, any > 0 || is_self_issued));
         let is_renamed = valid
             .as_mut()
             .is_none_or(|valid| rules.rename(valid, mapping > 0));
@@ -144,7 +144,7 @@ fn hold_strictly(chain: &Chain) -> bool {
     let rules = &leaf.extensions().policy_rules;
     let valid = valid
         .filter(|_| !rules.policies.is_empty())
-        .map(|above| rules.go_on(&above, any > 0));
+        .map(|above| rules.propagate(&above, any > 0));
     let must_have_one = explicit <= 1 || rules.explicit_after == Some(0);
     !must_have_one || valid.is_some_and(|valid| !valid.0.is_empty())
 }

@@ -14,13 +14,13 @@ use protos::wire::common::{
 use super::msp::{MspLevel, NodeRole};
 use super::{AnyIdentity, Certificate, IdemixIdentity, Identity};
 
-/// Deepest nesting of combined principals; deeper ones are never satisfied. Each level is a message of its
-/// own, so no decoder's limit bounds it, and reading them takes stack.
+/// Maximum nesting of combined principals. Deeper ones are never satisfied. Each level is a separately encoded message,
+/// so the decoder's recursion limit does not apply, and each level uses stack space.
 const COMBINED_DEPTH_MAX: usize = 64;
 
 /// A principal, decoded once.
 ///
-/// A malformed or unknown principal is no error, but is never satisfied.
+/// A malformed or unknown principal is not an error, but is never satisfied.
 #[derive(Debug)]
 pub struct Principal(Kind);
 
@@ -53,7 +53,7 @@ enum Kind {
 }
 
 impl Principal {
-    /// Decodes `principal`; `read` reads the identity in one that names a certificate.
+    /// Decodes `principal`. `read` parses the identity in an identity principal.
     pub(crate) fn new(principal: &MspPrincipal, read: &ReadIdentity<'_>) -> Self {
         Self::nested(principal, read, 0)
     }
@@ -77,12 +77,12 @@ impl Principal {
         Self(kind.unwrap_or(Kind::Nobody))
     }
 
-    /// True if it allows members of this MSP.
+    /// Returns true if the principal allows members of this MSP.
     pub(crate) fn is_of(&self, msp: &str) -> bool {
         self.msp_ids().contains(&msp)
     }
 
-    /// The MSPs whose members it allows.
+    /// Returns the MSPs whose members the principal allows.
     pub(crate) fn msp_ids(&self) -> Vec<&str> {
         match &self.0 {
             Kind::Role { msp_id, .. } | Kind::Exactly { msp_id, .. } | Kind::Pseudonym { msp_id, .. } => {
@@ -109,7 +109,7 @@ impl Principal {
         }
     }
 
-    /// Whether `identity` satisfies it, provided that its proof is valid.
+    /// Whether `identity` satisfies the principal, assuming that its proof is valid.
     pub(super) fn matches_claims(&self, identity: &IdemixIdentity) -> bool {
         let is_of = |msp_id: &str| identity.msp_id() == msp_id;
         let is_v1_3 = identity.level() >= MspLevel::V1_3;
@@ -148,7 +148,7 @@ impl fmt::Display for Principal {
             }
             Kind::Exactly { msp_id, der } => match Certificate::from_der(der) {
                 Ok(certificate) => write!(f, "{msp_id} ({})", certificate.subject()),
-                Err(_) => write!(f, "{msp_id} with a certificate of its own"),
+                Err(_) => write!(f, "{msp_id} with a specific certificate"),
             },
             Kind::Pseudonym { msp_id, .. } => write!(f, "{msp_id} with a specific pseudonym"),
             Kind::Anyone => f.write_str("anyone"),

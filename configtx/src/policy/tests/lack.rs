@@ -1,29 +1,29 @@
-//! What is said to whoever does not satisfy a policy.
+//! Tests of the error messages for unsatisfied policies.
 
 use super::*;
 
-/// What the channel's policy `name` says to these signers.
-fn told(world: &World, root: &ConfigGroup, name: &str, signed: &[&Signed]) -> String {
+/// Returns the error message of the policy `name` for these signers.
+fn error_text(world: &World, root: &ConfigGroup, name: &str, signed: &[&Signed]) -> String {
     let tree = world.tree(root).unwrap();
     tree.evaluate(name, &views(signed)).unwrap_err().to_string()
 }
 
 #[test]
-fn a_refusal_names_whose_identity_has_none_of_which_roles() {
+fn error_names_identity_and_required_roles() {
     let (world, mut root) = (World::new(), channel());
     let both = signature(n_out_of(1, vec![signed_by(1), signed_by(2)]));
     root.policies.insert("Both".to_owned(), both);
     let peer = world.signed_by("peer");
     for (policy, roles) in [("Writers", "Org.client"), ("Both", "Org.admin, Org.client")] {
         assert_eq!(
-            told(&world, &root, policy, &[&peer]),
-            format!("policy /Channel/{policy} is not satisfied: Org (OU=peer) is none of {roles}")
+            error_text(&world, &root, policy, &[&peer]),
+            format!("policy /Channel/{policy} is not satisfied: Org (OU=peer) matches none of {roles}")
         );
     }
 }
 
 #[test]
-fn a_refusal_says_why_an_identity_or_a_signature_does_not_count() {
+fn error_explains_rejected_identity_or_signature() {
     let (world, root) = (World::new(), channel());
     let client = world.signed_by("client");
     let changed = Signed {
@@ -36,29 +36,32 @@ fn a_refusal_says_why_an_identity_or_a_signature_does_not_count() {
     };
     for (signed, reason) in [
         (&changed, "the signature does not verify"),
-        (&unread, "creator is no serialized identity"),
-        (&world.signed_by("CLIENT"), "0 of its OUs name a role"),
+        (&unread, "creator is not a serialized identity"),
+        (
+            &world.signed_by("CLIENT"),
+            "0 of the certificate's OUs map to a role",
+        ),
         (&World::new().signed_by("client"), "signed by unknown authority"),
     ] {
-        let told = told(&world, &root, "Writers", &[signed]);
-        assert!(told.contains(reason), "{reason} in {told}");
+        let error_text = error_text(&world, &root, "Writers", &[signed]);
+        assert!(error_text.contains(reason), "{reason} in {error_text}");
     }
 }
 
 #[test]
-fn where_more_signatures_are_needed_it_says_so() {
+fn error_reports_too_few_signatures() {
     let (world, mut root) = (World::new(), channel());
     let two = signature(n_out_of(2, vec![signed_by(1), signed_by(1)]));
     root.policies.insert("Two".to_owned(), two);
     let admin = world.signed_by("admin");
     assert_eq!(
-        told(&world, &root, "Two", &[&admin, &admin]),
-        "policy /Channel/Two is not satisfied: 1 of 2 signatures count, and more are needed"
+        error_text(&world, &root, "Two", &[&admin, &admin]),
+        "policy /Channel/Two is not satisfied: not enough valid signatures: only 1 of 2 signatures were accepted"
     );
 }
 
 #[test]
-fn a_policy_of_many_principals_is_told_in_a_line() {
+fn error_abbreviates_long_principal_list() {
     let (world, mut root) = (World::new(), channel());
     let unit = |number: usize| MspPrincipal {
         principal_classification: Classification::OrganizationUnit as i32,
@@ -77,9 +80,9 @@ fn a_policy_of_many_principals_is_told_in_a_line() {
     };
     root.policies
         .insert("Many".to_owned(), entry(1, many.encode_to_vec()));
-    let told = told(&world, &root, "Many", &[&world.signed_by("client")]);
+    let error_text = error_text(&world, &root, "Many", &[&world.signed_by("client")]);
     assert!(
-        told.ends_with("Org with OU unit7, ...") && told.len() < 400,
-        "{told}"
+        error_text.ends_with("Org with OU unit7, ...") && error_text.len() < 400,
+        "{error_text}"
     );
 }

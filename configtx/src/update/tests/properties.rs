@@ -108,7 +108,7 @@ fn accepted_updates() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Whatever is accepted does what its explanation says, and commits.
+/// Checks that an accepted update matches its explanation, and commits.
 fn check_effect(current: &Bundle, data: &Bytes) -> Result<(), TestCaseError> {
     let Ok(proposal) = validator::propose_config_update(current, data.clone()) else {
         return Ok(());
@@ -155,7 +155,7 @@ proptest! {
         prop_assert_eq!(result.config.sequence, 8);
         let root = result.config.channel_group.unwrap();
         prop_assert_eq!(without_versions(&root), without_versions(&updated));
-        // Versions stay where nothing changed, and rise by one where something did.
+        // Versions of unchanged elements stay the same, and those of changed elements increase by one.
         for (key, after) in Tree::flatten(&root).unwrap().iter() {
             match before.get(key) {
                 None => prop_assert_eq!(after.version, 0, "{}", key),
@@ -173,14 +173,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_mutated_update_is_refused_or_does_what_it_declares(
+    fn mutated_update_is_rejected_or_matches_its_explanation(
         which in 0..2_usize,
         flips in vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
     ) {
         let mut update = accepted_updates().swap_remove(which);
-        for (place, byte) in &flips {
-            let place = place.index(update.len());
-            update[place] = *byte;
+        for (position, byte) in &flips {
+            let position = position.index(update.len());
+            update[position] = *byte;
         }
         check_effect(&channel("raft-three"), &sign_by_all(&update))?;
     }
@@ -188,9 +188,9 @@ proptest! {
     #[test]
     fn a_mutated_signed_update_never_panics(flips in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
         let mut data = sign_by_all(&accepted_updates().swap_remove(0)).to_vec();
-        for (place, byte) in &flips {
-            let place = place.index(data.len());
-            data[place] = *byte;
+        for (position, byte) in &flips {
+            let position = position.index(data.len());
+            data[position] = *byte;
         }
         check_effect(&channel("raft-three"), &data.into())?;
     }
@@ -206,7 +206,7 @@ proptest! {
 }
 
 #[test]
-fn what_the_properties_begin_with_is_accepted() {
+fn seed_updates_are_accepted() {
     let current = channel("raft-three");
     for update in accepted_updates() {
         let proposed = validator::propose_config_update(&current, sign_by_all(&update));

@@ -1,7 +1,8 @@
 //! Verifies the consenter entries of a config against its MSPs (`docs/spec/rules.md` §8.6).
 //!
-//! Nodes use this at intake, and commands before they write or submit a config. It must never decide whether a block or a
-//! proposal is valid: other members accept those without it.
+//! Nodes run these checks at intake, and commands run them before writing or submitting a config. The checks must never
+//! decide whether a block or a proposal is valid, because other members accept blocks and proposals without running
+//! them.
 
 use std::time::SystemTime;
 
@@ -33,12 +34,12 @@ pub struct Fault {
 /// Why a consenter entry is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    #[error("its MSP id {msp_id:?} does not name an orderer organisation (the channel has {})", known.join(", "))]
+    #[error("its MSP ID {msp_id:?} does not match any orderer organisation (the channel has {})", known.join(", "))]
     UnknownMsp { msp_id: String, known: Vec<String> },
     #[error("its enrolment certificate is not valid: {0}")]
     Identity(IdentityError),
     /// Other members would reject its signatures.
-    #[error("its enrolment certificate may not sign blocks: {0}")]
+    #[error("its enrolment certificate is not authorised to sign blocks: {0}")]
     NotWriter(PolicyError),
     /// One key would have two votes, but count once in a block's signatures.
     #[error("it has the same enrolment key as consenter {other}")]
@@ -56,7 +57,7 @@ pub enum ConsenterError {
     #[error(transparent)]
     Invalid(Box<Fault>),
     /// Too few entries would remain valid.
-    #[error("only {valid} consenters would be valid, and a quorum is {quorum}; {first}")]
+    #[error("only {valid} consenters would be valid, but a quorum requires {quorum}; {first}")]
     NoQuorum {
         valid: usize,
         quorum: usize,
@@ -65,8 +66,8 @@ pub enum ConsenterError {
 }
 
 impl Problem {
-    /// Whether it concerns the enrolment certificate. An invalid TLS certificate in the config may be harmless, since a node
-    /// can use a renewed one.
+    /// Whether the problem concerns the enrolment certificate. An invalid TLS certificate in the config may be
+    /// harmless, since a node can use a renewed one.
     pub fn is_about_identity(&self) -> bool {
         !matches!(self, Self::ServerTls(_) | Self::ClientTls(_))
     }
@@ -84,7 +85,7 @@ impl Problem {
 }
 
 impl Fault {
-    /// Whether both concern the same certificate in the same role.
+    /// Returns true if both faults concern the same certificate in the same role.
     fn is_same(&self, other: &Self) -> bool {
         let (one, two) = (&self.entry, &other.entry);
         match (&self.problem, &other.problem) {
@@ -98,7 +99,8 @@ impl Fault {
     }
 }
 
-/// The consenters of a Raft or BFT config; none for other types. Raft entries have no id, MSP id or identity.
+/// Returns the consenters of a Raft or BFT config, or an empty list for other consensus types. Raft entries have no ID,
+/// MSP ID or identity.
 pub fn entries(config: &Bundle) -> Vec<Consenter> {
     match consenters_of(config.orderer()) {
         Ok(Consenters::Bft(consenters)) => consenters,
@@ -197,7 +199,7 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<F
     }
 }
 
-/// An entry of `new` that shares its enrolment key with another entry, and did not in `old`.
+/// Returns an entry that shares its enrolment key with another entry in `new` but not in `old`.
 pub fn new_shared_key(old: &Bundle, new: &Bundle) -> Option<Fault> {
     only_new(&shared_keys(new), &shared_keys(old)).into_iter().next()
 }

@@ -1,4 +1,4 @@
-//! Fetches blocks of other orderers, and reads them back from the ledger for the core.
+//! Fetches blocks from other orderers, and reads them back from the ledger for the core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,34 +10,34 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::bft::core::Event;
-use crate::bft::opening::{NoConfig, config_in_force, tip};
+use crate::bft::opening::{OpenError, current_config, tip};
 use crate::block_source::{BlockSource, read_pulled};
 use crate::meter::BftStep;
-use crate::support::{ConsenterSupport, WriteError};
+use crate::support::{BlockReadError, ConsenterSupport, WriteError};
 
-/// How long a search that has brought blocks goes on without another one. The core sees them only then, and an orderer that is
-/// silent would keep them from it until the pull timeout.
-const IDLE_MAX: Duration = Duration::from_millis(500);
+/// Idle timeout of a fetch that has already received blocks. The core sees the blocks only when the fetch ends, and an
+/// unresponsive orderer would otherwise delay that until the pull timeout.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// At most one runs.
+/// Runs at most one fetch at a time.
 pub(super) struct Pull {
     support: Arc<dyn ConsenterSupport>,
     source: Arc<dyn BlockSource>,
-    /// The next block that the core has to see.
+    /// The next block to report to the core.
     next: BlockNumber,
     running: Option<BoxFuture<'static, Step>>,
-    /// Ends the search for more blocks when it is dropped.
+    /// Dropping this sender cancels the fetch.
     searching: Option<oneshot::Sender<()>>,
-    /// When the last search began.
-    began: Instant,
-    /// The ledger's height, and since when it has that.
-    grown: (Height, Instant),
+    /// Start time of the last fetch.
+    started_at: Instant,
+    /// The ledger's height, and the time at which it last changed.
+    last_growth: (Height, Instant),
 }
 
 enum Step {
     Fetched(Result<(), WriteError>),
-    /// Some of the fetched blocks, and the number of the next one.
-    Read(Result<(Vec<Block>, BlockNumber), String>),
+    /// A batch of fetched blocks, and the number of the next block.
+    Read(Result<(Vec<Block>, BlockNumber), BlockReadError>),
 }
 
 impl Pull {
@@ -48,39 +48,39 @@ impl Pull {
             next: BlockNumber::GENESIS,
             running: None,
             searching: None,
-            began: Instant::now(),
-            grown: (Height::EMPTY, Instant::now()),
+            started_at: Instant::now(),
+            last_growth: (Height::EMPTY, Instant::now()),
         }
     }
 
     pub(super) fn start(&mut self) {
         let height = self.support.height();
         self.next = height.next_number();
-        self.began = Instant::now();
-        self.grown = (height, self.began);
+        self.started_at = Instant::now();
+        self.last_growth = (height, self.started_at);
         let (searching, ended) = oneshot::channel();
         self.searching = Some(searching);
         let fetched = self.source.catch_up_to_newest(ended.map(drop).boxed());
         self.running = Some(fetched.map(Step::Fetched).boxed());
     }
 
-    /// Ends the search for more blocks; those that have come are reported.
+    /// Cancels the fetch. Blocks that have already arrived are still reported.
     pub(super) fn end(&mut self) {
         self.searching = None;
     }
 
-    /// To be called each tick.
+    /// Must be called on every tick.
     pub(super) fn end_if_idle(&mut self) {
-        let (height, since) = self.grown;
-        let now_there = self.support.height();
-        if now_there != height {
-            self.grown = (now_there, Instant::now());
-        } else if height.next_number() > self.next && since.elapsed() >= IDLE_MAX {
+        let (height, since) = self.last_growth;
+        let current_height = self.support.height();
+        if current_height != height {
+            self.last_growth = (current_height, Instant::now());
+        } else if height.next_number() > self.next && since.elapsed() >= IDLE_TIMEOUT {
             self.end();
         }
     }
 
-    /// The next events; pending while nothing is fetched.
+    /// Returns the next events. Remains pending while no fetch is running.
     pub(super) async fn next(&mut self) -> Vec<Event> {
         let Some(running) = &mut self.running else {
             return std::future::pending().await;
@@ -89,41 +89,41 @@ impl Pull {
         self.running = None;
         match step {
             Step::Fetched(Ok(())) => {
-                self.support.meter().bft_step(BftStep::Sync, self.began.elapsed());
-                self.go_on()
+                self.support
+                    .meter()
+                    .bft_step(BftStep::Sync, self.started_at.elapsed());
+                self.read_next()
             }
             Step::Fetched(Err(error)) => vec![Event::WriteFailed(error)],
             Step::Read(Ok((blocks, next))) => {
                 self.next = next;
                 let mut events: Vec<_> = blocks.into_iter().map(|block| Event::Pulled { block }).collect();
-                events.extend(self.go_on());
+                events.extend(self.read_next());
                 events
             }
-            Step::Read(Err(reason)) => vec![self.failed(reason)],
+            Step::Read(Err(error)) => vec![self.failed(error.to_string())],
         }
     }
 
-    /// Reads the next blocks, or ends.
-    fn go_on(&mut self) -> Vec<Event> {
+    /// Reads the next blocks, or finishes the fetch.
+    fn read_next(&mut self) -> Vec<Event> {
         if self.next >= self.support.height().next_number() {
             return vec![self.caught_up()];
         }
-        let (support, first) = (Arc::clone(&self.support), self.next);
-        let read = tokio::task::spawn_blocking(move || read_pulled(&*support, first));
-        let read = read.map(|read| read.unwrap_or_else(|error| Err(error.to_string())));
+        let read = read_pulled(Arc::clone(&self.support), self.next);
         self.running = Some(read.map(Step::Read).boxed());
         Vec::new()
     }
 
     fn caught_up(&self) -> Event {
-        let caught_up = config_in_force(&*self.support).and_then(|config| {
-            let tip = tip(&*self.support, &config).map_err(NoConfig::Unusable)?;
+        let caught_up = current_config(&*self.support).and_then(|config| {
+            let tip = tip(&*self.support, &config)?;
             Ok(Event::CaughtUp { tip, config })
         });
         match caught_up {
             Ok(event) => event,
-            Err(NoConfig::OtherType(_)) => Event::CaughtUpToOtherType,
-            Err(NoConfig::Unusable(reason)) => self.failed(reason),
+            Err(OpenError::OtherType(_)) => Event::CaughtUpToOtherType,
+            Err(error) => self.failed(error.to_string()),
         }
     }
 

@@ -1,11 +1,10 @@
 //! Raft invariants that are cheap enough to check at runtime. Simulation checks more.
 //!
-//! A violation means a bug, or a log restored from a backup. The chain ends before anything that depends on it is
-//! written or sent.
+//! A violation indicates a bug, or a log restored from a backup. The chain stops before any dependent write or message
+//! is issued.
 
 use protos::ConsenterId;
 
-use super::{Action, RaftCore, StepContext};
 use crate::wal::HardState;
 
 /// State at the last check.
@@ -16,7 +15,7 @@ pub(super) struct Invariants {
     leader: Option<ConsenterId>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ObservedState {
     pub(super) hard_state: HardState,
     pub(super) leader: Option<ConsenterId>,
@@ -26,54 +25,51 @@ pub(super) struct ObservedState {
     pub(super) applied: u64,
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Violation {
+    #[error("the term decreased from {0} to {1}")]
+    TermDecreased(u64, u64),
+    #[error("voted for both {first} and {second} in term {term}")]
+    TwoVotes { first: u64, second: u64, term: u64 },
+    #[error("both {first} and {second} are leaders in term {term}")]
+    TwoLeaders {
+        first: ConsenterId,
+        second: ConsenterId,
+        term: u64,
+    },
+    #[error("the commit index decreased from {0} to {1}")]
+    CommitDecreased(u64, u64),
+    #[error("indexes are out of order: applied {}, commit {}, last {}", .0.applied, .0.hard_state.commit, .0.last)]
+    IndexOrder(ObservedState),
+}
+
 impl Invariants {
     /// Compares with the last check.
-    pub(super) fn check(&mut self, now: ObservedState) -> Result<(), String> {
+    pub(super) fn check(&mut self, now: ObservedState) -> Result<(), Violation> {
         let (before, state) = (self.hard_state, now.hard_state);
         let term = state.term;
         if term < before.term {
-            return Err(format!("the term goes back from {} to {term}", before.term));
+            return Err(Violation::TermDecreased(before.term, term));
         }
         if term > before.term {
             self.leader = None;
         } else if before.vote != 0 && state.vote != before.vote {
             let (first, second) = (before.vote, state.vote);
-            return Err(format!("votes for {first} and for {second} in term {term}"));
+            return Err(Violation::TwoVotes { first, second, term });
         }
         if let (Some(first), Some(second)) = (self.leader, now.leader)
             && first != second
         {
-            return Err(format!("{first} and {second} lead in term {term}"));
+            return Err(Violation::TwoLeaders { first, second, term });
         }
         self.leader = self.leader.or(now.leader);
         if state.commit < before.commit {
-            let (was, is) = (before.commit, state.commit);
-            return Err(format!("entry {was} was committed, now only {is} is"));
+            return Err(Violation::CommitDecreased(before.commit, state.commit));
         }
         if state.commit > now.last || now.applied > state.commit {
-            let ObservedState { last, applied, .. } = now;
-            return Err(format!(
-                "entry {applied} is applied, {} committed, and {last} the last one",
-                state.commit
-            ));
+            return Err(Violation::IndexOrder(now));
         }
         self.hard_state = state;
         Ok(())
-    }
-}
-
-impl RaftCore {
-    /// Ends the chain if an invariant is violated.
-    pub(super) fn check_invariants(&mut self, ctx: &mut StepContext<'_>) {
-        let observed = ObservedState {
-            hard_state: self.node.hard_state(),
-            leader: self.node.leader(),
-            last: self.node.last_index(),
-            applied: self.apply.index(),
-        };
-        if let Err(reason) = self.invariants.check(observed) {
-            self.fail_all(&reason, ctx);
-            ctx.push(Action::Broken { reason });
-        }
     }
 }

@@ -11,36 +11,30 @@ use protos::ConsenterId;
 use protos::wire::etcdraft::{BlockMetadata, Consenter};
 
 use super::config_facts::ConfigFacts;
-use super::{Notice, RaftCore, StepContext};
 use crate::consenter::ConsenterMetadata;
 use crate::member::Member;
+use crate::raft::block_metadata::consenter_ids;
+use crate::raft::error::StateError;
 use crate::raft::membership::MemberChange;
-use crate::wal::{LogEntry, LogWrite, MembersAt, VoterChange};
+use crate::wal::VoterChange;
 
 /// Consenters of a config, with their metadata in blocks.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Membership {
-    pub(super) consenters: Vec<Consenter>,
+    consenters: Vec<Consenter>,
     /// In the same order.
-    pub(super) ids: Vec<ConsenterId>,
+    ids: Vec<ConsenterId>,
     next_id: u64,
-    /// From the newest block.
+    /// Raft index recorded in the newest block.
     raft_index: u64,
     /// False once the channel has moved to another consensus type.
     is_raft: bool,
 }
 
 impl Membership {
-    /// Combines block metadata and config; an error if they do not match.
-    pub(super) fn new(consenters: Vec<Consenter>, metadata: &BlockMetadata) -> Result<Self, String> {
-        let ids: Vec<_> = metadata.consenter_ids.iter().copied().map(ConsenterId).collect();
-        if ids.len() != consenters.len() {
-            return Err(format!(
-                "the config has {} consenters, the newest block's metadata {}",
-                consenters.len(),
-                ids.len()
-            ));
-        }
+    /// Combines the block metadata with the consenters of the config. Returns an error if they do not match.
+    pub(super) fn new(consenters: Vec<Consenter>, metadata: &BlockMetadata) -> Result<Self, StateError> {
+        let ids = consenter_ids(metadata, consenters.len())?;
         Ok(Self {
             consenters,
             ids,
@@ -73,7 +67,8 @@ impl Membership {
         after
     }
 
-    /// Remaining members keep their ids, also with a replaced certificate; new members get the next id.
+    /// Assigns ids to the new consenters. Remaining members keep their ids, even if their certificate was replaced, and
+    /// new members get the next unused id.
     fn renumber(&mut self, new: &[Consenter]) {
         let rotated = match MemberChange::between(&self.consenters, &self.ids, new) {
             Ok(MemberChange::Rotate { id, index }) => Some((index, id)),
@@ -98,25 +93,22 @@ impl Membership {
         self.consenters = new.to_vec();
     }
 
-    /// From the newest block.
+    /// Returns the raft index recorded in the newest block.
     pub(super) fn raft_index(&self) -> u64 {
         self.raft_index
     }
 
-    /// Whether an id was assigned that is no longer in use.
+    /// Whether any previously assigned id is no longer in use.
     pub(super) fn has_removed_any(&self) -> bool {
         self.next_id > self.ids.len() as u64 + 1
     }
 
-    /// A member of the config.
+    /// Returns the member with this id.
     pub(super) fn get(&self, id: ConsenterId) -> Option<Member> {
-        let place = self.ids.iter().position(|known| *known == id)?;
-        self.consenters
-            .get(place)
-            .map(|consenter| Member::from_raft_entry(id, consenter))
+        self.iter().find(|member| member.id == id)
     }
 
-    /// For operators: its address if it is in the config, and its id.
+    /// Returns a display name: the member's id and, if it is in the config, its address.
     pub(super) fn name(&self, id: ConsenterId) -> String {
         match self.get(id) {
             Some(member) => format!("{} (member {id})", member.address()),
@@ -129,7 +121,7 @@ impl Membership {
         self.is_raft
     }
 
-    /// The config in force has another consensus type.
+    /// Records that the channel has changed to another consensus type.
     pub(super) fn leave_raft(&mut self) {
         self.is_raft = false;
     }
@@ -165,46 +157,14 @@ impl Membership {
         let add = new.copied().map(VoterChange::Add);
         add.or(gone.copied().map(VoterChange::Remove))
     }
-}
 
-impl RaftCore {
-    /// Applies a committed membership change.
-    pub(super) fn apply_change(&mut self, entry: &LogEntry, ctx: &mut StepContext<'_>) {
-        let Some(change) = VoterChange::decode(&entry.data) else {
-            return;
-        };
-        self.change_voters(change, entry.index, ctx);
-        if change == VoterChange::Remove(self.node.id()) {
-            self.leave(ctx);
-        }
+    /// Returns the member ids in config order.
+    pub(super) fn ids(&self) -> &[ConsenterId] {
+        &self.ids
     }
 
-    /// Changes the voters as of the entry at `index`.
-    pub(super) fn change_voters(&mut self, change: VoterChange, index: u64, ctx: &mut StepContext<'_>) {
-        let before = self.node.logged_voters();
-        self.node.apply_change(change);
-        let voters = self.node.logged_voters();
-        let members = MembersAt {
-            index,
-            voters: voters.clone(),
-        };
-        self.node.window_mut().set_voters(&voters);
-        let write = LogWrite {
-            members: Some(members),
-            ..LogWrite::default()
-        };
-        self.persist(write, ctx);
-        if voters != before {
-            ctx.notice(Notice::MembersChanged { voters });
-        }
-        self.set_peers(ctx);
-    }
-
-    /// The next single change of raft's voters towards the config in force.
-    pub(super) fn next_change(&self) -> Option<VoterChange> {
-        match self.node.missing {
-            Some(gone) => Some(VoterChange::Remove(gone)),
-            None => self.members.next_change(self.node.voters()),
-        }
+    pub(super) fn iter(&self) -> impl Iterator<Item = Member> {
+        let listed = self.ids.iter().zip(&self.consenters);
+        listed.map(|(id, consenter)| Member::from_raft_entry(*id, consenter))
     }
 }

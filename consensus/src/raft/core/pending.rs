@@ -1,25 +1,33 @@
 //! `PendingQueue`: accepted envelopes that were not yet seen in a block, in order of arrival.
 //!
-//! They are matched with block entries by hash and bytes, the oldest of equal ones first. Config envelopes are matched
-//! by the update in them, since each leader wraps it again.
+//! Envelopes are matched with block entries by hash and content. Among identical envelopes, the oldest is matched
+//! first. Config envelopes are matched by the update that they contain, because each leader wraps the update again.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hasher};
+use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use protos::{BlockNumber, ConfigSeq, Envelope};
 
+use super::Notice;
 use super::config_facts::ConfigFacts;
-use crate::chain::SubmissionKind;
-use crate::ticket::TicketId;
+use super::context::{StepContext, View};
+use crate::chain::{Submission, SubmissionKind};
+use crate::ticket::{TicketError, TicketId};
+
+/// Pending envelopes expire after this time.
+const PENDING_TIMEOUT: Duration = Duration::from_mins(1);
+/// Maximum number of local envelopes revalidated per event.
+const RECHECKS_MAX: usize = 64;
 
 /// Position in order of arrival. Never reused.
 pub(super) type Arrival = u64;
 
 #[derive(Clone, Debug)]
 pub(super) struct PendingEnvelope {
-    /// None if an earlier run accepted it, or a client of another node sent it.
+    /// `None` if the envelope was accepted by an earlier run or by another node.
     pub(super) ticket: Option<TicketId>,
     pub(super) envelope: Envelope,
     pub(super) kind: SubmissionKind,
@@ -32,7 +40,7 @@ pub(super) struct PendingEnvelope {
     key: EnvelopeKey,
 }
 
-/// Finds an envelope in a block.
+/// Key for matching an envelope against block entries.
 #[derive(Clone, Debug)]
 struct EnvelopeKey {
     hash: u64,
@@ -48,9 +56,9 @@ pub(super) struct PendingQueue {
     bytes: usize,
     hasher: FixedState,
     /// Position from which envelopes must be revalidated.
-    pub(super) recheck_from: Option<Arrival>,
-    /// Number dropped since the start because of config changes.
-    pub(super) dropped: u64,
+    recheck_from: Option<Arrival>,
+    /// Number of envelopes dropped since startup because of config changes.
+    dropped: u64,
 }
 
 impl PendingQueue {
@@ -95,18 +103,7 @@ impl PendingQueue {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Arrival, &PendingEnvelope)> {
         let slots = (self.first..).zip(&self.slots);
-        slots.filter_map(|(place, slot)| Some((place, slot.as_ref()?)))
-    }
-
-    pub(super) fn add(
-        &mut self,
-        ticket: Option<TicketId>,
-        envelope: Envelope,
-        kind: SubmissionKind,
-        (config_seq, since): (ConfigSeq, u64),
-    ) {
-        let checked = (envelope, kind, config_seq);
-        self.push(ticket, checked, Some(since), None);
+        slots.filter_map(|(position, slot)| Some((position, slot.as_ref()?)))
     }
 
     /// Adds an envelope of an earlier run, which was searched for in blocks up to `forwarded_at`.
@@ -146,11 +143,27 @@ impl PendingQueue {
         }));
     }
 
-    /// Starts the expiry of restored envelopes.
-    pub(super) fn count_from(&mut self, tick: u64) {
+    /// Starts the expiry and revalidation of restored envelopes.
+    pub(super) fn start_restored(&mut self, tick: u64) {
         for waiting in self.slots.iter_mut().flatten() {
             waiting.since.get_or_insert(tick);
         }
+        self.recheck_all();
+    }
+
+    pub(super) fn recheck_all(&mut self) {
+        self.recheck_from = Some(self.first);
+    }
+
+    pub(super) fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
+    /// Records that the envelope is passed to a leader while `tip` is the newest block.
+    pub(super) fn mark_forwarded(&mut self, position: Arrival, tip: BlockNumber) -> Option<&PendingEnvelope> {
+        let waiting = self.get_mut(position)?;
+        waiting.forwarded_at.get_or_insert(tip);
+        Some(waiting)
     }
 
     /// Leaves the next position empty.
@@ -162,23 +175,23 @@ impl PendingQueue {
         }
     }
 
-    pub(super) fn get(&self, place: Arrival) -> Option<&PendingEnvelope> {
-        self.slots.get(self.at(place)?)?.as_ref()
+    pub(super) fn get(&self, position: Arrival) -> Option<&PendingEnvelope> {
+        self.slots.get(self.at(position)?)?.as_ref()
     }
 
-    pub(super) fn get_mut(&mut self, place: Arrival) -> Option<&mut PendingEnvelope> {
-        let at = self.at(place)?;
+    fn get_mut(&mut self, position: Arrival) -> Option<&mut PendingEnvelope> {
+        let at = self.at(position)?;
         self.slots.get_mut(at)?.as_mut()
     }
 
-    fn at(&self, place: Arrival) -> Option<usize> {
-        usize::try_from(place.checked_sub(self.first)?).ok()
+    fn at(&self, position: Arrival) -> Option<usize> {
+        usize::try_from(position.checked_sub(self.first)?).ok()
     }
 
-    pub(super) fn remove(&mut self, place: Arrival) -> Option<PendingEnvelope> {
-        let at = self.at(place)?;
+    pub(super) fn remove(&mut self, position: Arrival) -> Option<PendingEnvelope> {
+        let at = self.at(position)?;
         let waiting = self.slots.get_mut(at)?.take()?;
-        self.by_hash.remove(&(waiting.key.hash, place));
+        self.by_hash.remove(&(waiting.key.hash, position));
         self.bytes -= waiting.envelope.entry().len();
         while self.slots.front().is_some_and(Option::is_none) {
             self.slots.pop_front();
@@ -219,12 +232,12 @@ impl PendingQueue {
             return None;
         }
         let hash = self.hash(key);
-        let mut places = self.by_hash.range((hash, 0)..=(hash, Arrival::MAX));
+        let mut positions = self.by_hash.range((hash, 0)..=(hash, Arrival::MAX));
         let may_be =
             |waiting: &PendingEnvelope| waiting.forwarded_at.is_some_and(|at| at < number) && is_it(waiting);
-        let found = places.find(|(_, place)| self.get(*place).is_some_and(may_be));
-        let (_, place) = *found?;
-        self.remove(place).map(|waiting| (place, waiting))
+        let found = positions.find(|(_, position)| self.get(*position).is_some_and(may_be));
+        let (_, position) = *found?;
+        self.remove(position).map(|waiting| (position, waiting))
     }
 
     fn hash(&self, bytes: &[u8]) -> u64 {
@@ -233,18 +246,19 @@ impl PendingQueue {
         hasher.finish()
     }
 
-    /// Removes envelopes older than `bound` ticks. Returns the tickets of forwarded ones, and of the others.
-    pub(super) fn take_late(&mut self, now: u64, bound: u64) -> [Vec<Option<TicketId>>; 2] {
+    /// Removes envelopes older than `bound` ticks. Returns two lists of tickets: one for the envelopes that were
+    /// forwarded, and one for the rest.
+    fn take_late(&mut self, now: u64, bound: u64) -> [Vec<Option<TicketId>>; 2] {
         let is_late = |waiting: &PendingEnvelope| waiting.since.is_some_and(|since| now - since > bound);
-        // Sorted by age, except restored ones.
+        // The queue is sorted by age, except for restored envelopes.
         let is_old = |(_, waiting): &(Arrival, &PendingEnvelope)| waiting.since.is_none() || is_late(waiting);
         let old = self.iter().take_while(is_old);
         let late: Vec<_> = old
             .filter(|(_, waiting)| is_late(waiting))
-            .map(|(place, _)| place)
+            .map(|(position, _)| position)
             .collect();
         let (mut forwarded, mut others) = (Vec::new(), Vec::new());
-        for waiting in late.into_iter().filter_map(|place| self.remove(place)) {
+        for waiting in late.into_iter().filter_map(|position| self.remove(position)) {
             let list = if waiting.forwarded_at.is_some() {
                 &mut forwarded
             } else {
@@ -255,7 +269,7 @@ impl PendingQueue {
         [forwarded, others]
     }
 
-    pub(super) fn take_all(&mut self) -> Vec<PendingEnvelope> {
+    fn take_all(&mut self) -> Vec<PendingEnvelope> {
         self.first = self.end();
         self.by_hash.clear();
         self.bytes = 0;
@@ -263,13 +277,111 @@ impl PendingQueue {
     }
 
     /// Replaces an envelope by its revalidated form.
-    pub(super) fn renew(&mut self, place: Arrival, envelope: Envelope, config_seq: ConfigSeq) {
-        let Some(waiting) = self.get_mut(place) else {
+    fn renew(&mut self, position: Arrival, envelope: Envelope, config_seq: ConfigSeq) {
+        let Some(waiting) = self.get_mut(position) else {
             return;
         };
         let before = std::mem::replace(&mut waiting.envelope, envelope);
         waiting.config_seq = config_seq;
         let after = waiting.envelope.entry().len();
         self.bytes = self.bytes - before.entry().len() + after;
+    }
+
+    /// Accepts an envelope that this node is responsible for from now on.
+    pub(super) fn take_in(
+        &mut self,
+        view: View<'_>,
+        ticket: Option<TicketId>,
+        submission: Submission,
+        ctx: &mut StepContext<'_>,
+    ) {
+        let Submission {
+            envelope,
+            kind,
+            config_seq,
+        } = submission;
+        match view.still_valid(&envelope, kind, config_seq, ctx) {
+            Ok(envelope) => {
+                let checked = (envelope, kind, config_seq.max(view.config.sequence));
+                self.push(ticket, checked, Some(view.clock.now), None);
+            }
+            Err(error) => self.drop_all(&[ticket], error.reason, ctx),
+        }
+    }
+
+    /// Resolves envelopes that are invalid under the new config and will not be ordered.
+    pub(super) fn drop_all(&mut self, of: &[Option<TicketId>], reason: String, ctx: &mut StepContext<'_>) {
+        if of.is_empty() {
+            return;
+        }
+        self.dropped += of.len() as u64;
+        ctx.notice(Notice::Dropped {
+            reason: reason.clone(),
+        });
+        let tickets = of.iter().copied().flatten().collect();
+        ctx.resolve(tickets, Err(TicketError::Dropped { reason }));
+    }
+
+    /// Revalidates local envelopes in batches after a config change. The leader drops invalid envelopes silently, so
+    /// their owner must notify the clients.
+    pub(super) fn recheck(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
+        let Some(mut position) = self.recheck_from.map(|position| position.max(self.first())) else {
+            return;
+        };
+        let mut checks = 0;
+        while checks < RECHECKS_MAX && position < self.end() {
+            checks += usize::from(self.recheck_one(view, position, ctx));
+            position += 1;
+        }
+        self.recheck_from = (position < self.end()).then_some(position);
+    }
+
+    /// Returns whether a check was made.
+    fn recheck_one(&mut self, view: View<'_>, position: Arrival, ctx: &mut StepContext<'_>) -> bool {
+        let sequence = view.config.sequence;
+        let stale = self.get(position).filter(|waiting| waiting.config_seq < sequence);
+        let Some(waiting) = stale.cloned() else {
+            return false;
+        };
+        match view.still_valid(&waiting.envelope, waiting.kind, waiting.config_seq, ctx) {
+            Ok(envelope) => self.renew(position, envelope, sequence),
+            Err(error) => {
+                self.remove(position);
+                self.drop_all(&[waiting.ticket], error.reason, ctx);
+            }
+        }
+        true
+    }
+
+    /// Called each tick: drops expired envelopes.
+    pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) {
+        let bound = view.clock.ticks_of(PENDING_TIMEOUT).max(4 * view.clock.election);
+        let [forwarded, others] = self.take_late(view.clock.now, bound);
+        let reason = format!(
+            "the envelope was not seen in a block within {} seconds",
+            PENDING_TIMEOUT.as_secs()
+        );
+        ctx.notice_given_up(forwarded.len(), &reason);
+        ctx.unknown(forwarded.into_iter().flatten().collect(), &reason);
+        let reason = format!(
+            "no leader accepted the envelope within {} seconds",
+            PENDING_TIMEOUT.as_secs()
+        );
+        self.drop_all(&others, reason, ctx);
+    }
+
+    /// Resolves all pending envelopes when the chain stops.
+    pub(super) fn fail_all(&mut self, reason: &str, ctx: &mut StepContext<'_>) {
+        let all = self.take_all();
+        ctx.notice_given_up(all.len(), reason);
+        let (forwarded, others): (Vec<_>, Vec<_>) = all
+            .into_iter()
+            .partition(|waiting| waiting.forwarded_at.is_some());
+        ctx.unknown(
+            forwarded.iter().filter_map(|waiting| waiting.ticket).collect(),
+            reason,
+        );
+        let others = others.iter().filter_map(|waiting| waiting.ticket).collect();
+        ctx.resolve(others, Err(TicketError::Halted));
     }
 }

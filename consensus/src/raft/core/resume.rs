@@ -8,11 +8,29 @@ use protos::{BlockNumber, ConsenterId};
 
 use super::apply::ApplyItem;
 use super::event::{Start, Tip};
-use super::open::{InitialState, OpenError, empty, unusable};
+use super::open::{InitialState, OpenError, empty};
 use super::voting::VotingStatus;
+use crate::raft::error::StateError;
 use crate::raft::node::window::{LogPosition, Window, block_number};
 use crate::raft::node::{Node, Settings};
 use crate::wal::{Checkpoint, EntryKind, HardState, Identity, LogEntry, LogState};
+
+/// Evidence that part of the log is lost.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LogLoss {
+    #[error("log entries are missing after entry {0}")]
+    Gap(u64),
+    #[error("the log is empty")]
+    Empty,
+    #[error("the log ends at entry {last}, but entry {commit} was known to be committed")]
+    BehindCommit { last: u64, commit: u64 },
+    #[error("the log ends at entry {last}, but the ledger contains the block from entry {written}")]
+    BehindLedger { last: u64, written: u64 },
+    #[error("the leader's commit index is {commit}, but the local log ends at entry {last}")]
+    BehindLeader { last: u64, commit: u64 },
+    #[error("log entry {0} does not match the corresponding block in the ledger")]
+    OtherBlock(u64),
+}
 
 pub(super) fn resume(
     start: &Start,
@@ -41,7 +59,8 @@ pub(super) fn resume(
     };
     let last = base.index + entries.len() as u64;
     let (applied, voters) = applied(log);
-    initial.lost = loss(log, identity, tip, (base, last, applied), &entries);
+    initial.lost =
+        missing_part(log, identity, tip, (base, last, applied), &entries).map(|loss| with_remedy(&loss));
     if initial.lost.is_some() {
         return Ok(initial);
     }
@@ -55,11 +74,12 @@ pub(super) fn resume(
     initial.applied = window.place(applied).unwrap_or(base);
     initial.block = newest_block(log, applied);
     initial.item = missing_blocks(initial.block.clone(), initial.applied, voters, tip);
-    initial.node = Node::new(settings, window, applied).map_err(unusable)?;
+    initial.node = Node::new(settings, window, applied).map_err(StateError::from)?;
     Ok(initial)
 }
 
-/// The blocks up to `newest`, the one at `applied`, if the ledger lacks some: it was removed, or has lost its end.
+/// Returns a snapshot to fetch the blocks up to `newest` (the block at `applied`) if the ledger lacks any because it
+/// was removed or truncated.
 fn missing_blocks(
     newest: Option<Bytes>,
     applied: LogPosition,
@@ -87,7 +107,8 @@ fn applied(log: &LogState) -> (u64, &[ConsenterId]) {
     }
 }
 
-/// The newest block at or before an entry; none if the log is complete, so that no snapshot is needed.
+/// Returns the newest block at or before entry `index`, or `None` if there is no such block, in which case no snapshot
+/// is needed.
 fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
     let is_block = |entry: &&LogEntry| entry.kind == EntryKind::Normal && !entry.data.is_empty();
     let through = log.entries.iter().filter(|entry| entry.index <= index);
@@ -95,8 +116,8 @@ fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
     newest.or_else(|| Some(log.checkpoint.as_ref()?.block.clone()))
 }
 
-/// The base of the window and its entries. An error if some are missing.
-fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), String> {
+/// Returns the base of the window and its entries, or an error if entries are missing.
+fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), LogLoss> {
     let checkpoint = log.checkpoint.as_ref();
     let covered = checkpoint.map_or(0, |checkpoint| checkpoint.index);
     let mut entries = log.entries.clone();
@@ -106,7 +127,7 @@ fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), String> {
         .zip(first..)
         .all(|(entry, index)| entry.index == index);
     if first > covered + 1 || !is_gapless || first == 0 {
-        return Err(format!("entries of the log are missing behind entry {covered}"));
+        return Err(LogLoss::Gap(covered));
     }
     if first == covered + 1 {
         let base = checkpoint.map_or_else(LogPosition::default, |checkpoint| LogPosition {
@@ -149,28 +170,18 @@ fn number_at(entries: &[LogEntry], otherwise: u64) -> u64 {
     of_first.or(next).unwrap_or(otherwise)
 }
 
-/// Why part of the log is lost, if it is.
+/// Returns the reason if part of the log is lost.
 pub(in crate::raft) fn find_loss(log: &LogState, identity: &Identity, tip: &Tip) -> Option<String> {
     let (base, entries) = match layout(log) {
         Ok(layout) => layout,
         Err(reason) => return Some(with_remedy(&reason)),
     };
     let last = base.index + entries.len() as u64;
-    loss(log, identity, tip, (base, last, applied(log).0), &entries)
+    missing_part(log, identity, tip, (base, last, applied(log).0), &entries).map(|loss| with_remedy(&loss))
 }
 
-fn loss(
-    log: &LogState,
-    identity: &Identity,
-    tip: &Tip,
-    bounds: (LogPosition, u64, u64),
-    entries: &[LogEntry],
-) -> Option<String> {
-    missing_part(log, identity, tip, bounds, entries).map(|cause| with_remedy(&cause))
-}
-
-/// What operators are told of a lost log.
-pub(super) fn with_remedy(cause: &str) -> String {
+/// The text that is stored with a lost log, and shown to operators.
+pub(super) fn with_remedy(cause: &dyn std::error::Error) -> String {
     format!("{cause}: remove this node from the consenters and add it again")
 }
 
@@ -180,34 +191,30 @@ fn missing_part(
     tip: &Tip,
     (base, last, applied): (LogPosition, u64, u64),
     entries: &[LogEntry],
-) -> Option<String> {
-    let needed = log.hard_state.commit.max(applied);
-    if last < needed || applied < base.index {
-        return Some(format!(
-            "the log ends with entry {last}, entry {needed} was known to be committed"
-        ));
+) -> Option<LogLoss> {
+    let commit = log.hard_state.commit.max(applied);
+    if last < commit || applied < base.index {
+        return Some(LogLoss::BehindCommit { last, commit });
     }
     if identity.votes_from != 0 {
         return None; // the log was never complete
     }
     if last == 0 {
-        return Some("the log is empty".to_owned());
+        return Some(LogLoss::Empty);
     }
     let written = tip.metadata.raft_index;
     if identity.pulled >= written {
         return None;
     }
     if last < written {
-        return Some(format!(
-            "the log ends with entry {last}, the ledger with the block of entry {written}"
-        ));
+        return Some(LogLoss::BehindLedger { last, written });
     }
     let is_other = written > base.index && !is_tip_at(tip, base, entries);
-    is_other.then(|| format!("entry {written} of the log is not the block that the ledger has from it"))
+    is_other.then_some(LogLoss::OtherBlock(written))
 }
 
-/// Whether the entry named by the ledger's newest block is that block or an earlier one: a config block may name the
-/// entry of the block before it (`docs/spec/wire.md` §8).
+/// Whether the log entry that the ledger's newest block refers to contains that block or an earlier block. A config
+/// block may refer to the entry of the preceding block (`docs/spec/wire.md` §8).
 fn is_tip_at(tip: &Tip, base: LogPosition, entries: &[LogEntry]) -> bool {
     let at = tip.metadata.raft_index.checked_sub(base.index + 1);
     let entry = at.and_then(|at| entries.get(usize::try_from(at).ok()?));

@@ -1,63 +1,183 @@
-//! Status of a member for operators.
+//! Read-only queries: status for operators, load, and whether submissions are accepted.
 
-use super::{RaftCore, RunState, VotingStatus};
+use super::RaftCore;
+use super::context::view;
+use super::shutdown::RunState;
+use super::voting::VotingStatus;
 use crate::chain::ClusterStatus;
+use crate::consenter::Members;
+use crate::meter::ChainLoad;
+
+/// Maximum bytes of pending envelopes, but at least two batches. Sized for high-latency links.
+const PENDING_BYTES_MAX: usize = 16 << 20;
+/// The limit for a single member, which waits only for its own disk: one batch is being filled, one synced and one
+/// queued. More would only add latency.
+///
+/// The limit is in bytes rather than time, because slow disks need larger batches.
+const PENDING_ALONE_BYTES_MAX: usize = 8 << 20;
+
+/// Whether the chain accepts submissions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Intake {
+    Open,
+    /// Callers wait: the limit of pending envelopes is reached.
+    Paused,
+    NoLeader {
+        reason: String,
+        /// The quorum is lost, so waiting is unlikely to help.
+        known_lost: bool,
+    },
+}
 
 impl RaftCore {
     pub fn status(&self) -> ClusterStatus {
         ClusterStatus {
             id: self.node.id(),
-            members: self.members.ids.clone(),
-            quorum: self.members.ids.len() / 2 + 1,
+            members: self.members.ids().to_vec(),
+            quorum: self.members.ids().len() / 2 + 1,
             term: self.node.term(),
             leader: self.node.leader(),
-            active: self.active(),
-            answering: self.node.leader().is_none().then(|| self.answering()),
+            active: self.active.members(view!(self), &self.tracker),
+            answering: self
+                .node
+                .leader()
+                .is_none()
+                .then(|| self.tracker.answering(view!(self))),
             trouble: self.trouble(),
         }
     }
 
+    /// Member ids in the order of the current config, and those known to be active.
+    pub fn members(&self) -> Members {
+        Members {
+            ids: self.members.ids().to_vec(),
+            active: self.active.members(view!(self), &self.tracker),
+        }
+    }
+
+    /// Returns true if this member is the leader.
+    pub fn leads(&self) -> bool {
+        self.leadership.leads()
+    }
+
+    /// Pending work. Iterates over the queues, so do not call it for each event.
+    pub fn load(&self) -> ChainLoad {
+        ChainLoad {
+            mailbox_bytes: 0,
+            pending: self.pending.len() as u64,
+            pending_bytes: self.pending.bytes() as u64,
+            // A single member has no replication lag.
+            behind: if self.node.is_single_voter() {
+                0
+            } else {
+                self.apply.behind()
+            },
+        }
+    }
+
+    /// Submissions dropped since the start because of config changes.
+    pub fn dropped(&self) -> u64 {
+        self.pending.dropped()
+    }
+
+    /// Messages rejected since the start.
+    pub fn refused(&self) -> u64 {
+        self.refusals.count()
+    }
+
+    /// True while a submission may be offered.
+    pub fn accepts(&self) -> bool {
+        self.state == RunState::Running && self.has_room()
+    }
+
+    /// Whether envelopes forwarded by other implementations are accepted. Also true during shutdown, since their
+    /// clients have already received a response.
+    pub fn has_room(&self) -> bool {
+        self.pending.bytes() < self.pending_bytes_max()
+    }
+
+    fn pending_bytes_max(&self) -> usize {
+        let most = if self.node.is_single_voter() {
+            PENDING_ALONE_BYTES_MAX
+        } else {
+            PENDING_BYTES_MAX
+        };
+        most.max(2 * self.config.batch.limits.preferred_max_bytes())
+    }
+
+    pub fn intake(&self) -> Intake {
+        if self.node.leader().is_none() {
+            let (reason, known_lost) = self.tracker.no_leader_reason(view!(self));
+            let reason = self.trouble().unwrap_or(reason);
+            return Intake::NoLeader { reason, known_lost };
+        }
+        if let Some(reason) = self.outsider_reason() {
+            let reason = reason.to_owned();
+            return Intake::NoLeader {
+                reason,
+                known_lost: false,
+            };
+        }
+        if self.accepts() {
+            return Intake::Open;
+        }
+        Intake::Paused
+    }
+
+    /// Why envelopes of this node would not be ordered although there is a leader.
+    fn outsider_reason(&self) -> Option<&'static str> {
+        if !self.members.ids().contains(&self.node.id()) {
+            return Some("this node is no longer a consenter of the channel");
+        }
+        let has_log =
+            self.voting.status() == VotingStatus::Voter || self.forwarding.target(view!(self)).is_some();
+        (!has_log).then_some("this member has no log yet")
+    }
+
     /// Why this member cannot vote, or the channel is not ordering.
-    pub(super) fn trouble(&self) -> Option<String> {
-        if let RunState::Losing { reason, .. } = &self.shutdown.state {
+    fn trouble(&self) -> Option<String> {
+        if let RunState::Losing { reason, .. } = &self.state {
             return Some(reason.clone());
         }
         if self.apply.is_pulling() {
             return Some("fetching blocks from other orderers".to_owned());
         }
-        if let Some(from) = self.voting.refused_vote {
+        if let Some(from) = self.voting.refused_vote() {
             return Some(format!(
-                "this member has no log and may have forgotten an earlier vote, so it refused its vote to {}: start the \
-                 consenters that are down; once there is a leader, remove this member from the channel and add it again",
+                "this member refused to vote for {} because it has no log and may have lost the record of an \
+                 earlier vote: start the consenters that are down; once there is a leader, remove this \
+                 member from the channel and add it again",
                 self.members.name(from)
             ));
         }
         let is_led = self.node.leader().is_some();
-        let text = match self.voting.status {
+        let text = match self.voting.status() {
             VotingStatus::CheckingIfNew => {
                 "waiting for a majority of the consenters before the first election"
             }
             VotingStatus::CheckingIfRemoved => {
-                "this node removed the channel earlier: it takes part again once another consenter has the blocks \
-                 that it knew, or all the others answer that they have none"
+                "the channel was previously removed from this node: the node will rejoin once another \
+                 consenter has the channel's earlier blocks, or all other consenters report that they have \
+                 no blocks"
             }
             VotingStatus::WithoutLog => {
-                "the channel has blocks, but this member has no log: it takes part as soon as there is a leader"
+                "the channel has blocks, but this member has no log: it will participate as soon as there is a leader"
             }
             VotingStatus::CommitUnknown if is_led => {
-                "this member started without a log and cannot be elected yet: with the next block the leader says \
-                 which entries it needs"
+                "this member started without a log and cannot be elected yet: waiting for the leader to send \
+                 its commit index with the next block"
             }
             VotingStatus::CommitUnknown => "this member started without a log and is waiting for a leader",
             VotingStatus::CatchingUp(index) => {
                 let have = self.node.persisted_index();
                 let index = index.max(have + 1); // it also needs an entry of the leader's term
                 return Some(format!(
-                    "this member started without a log and cannot be elected yet: it has entry {have} of {index}"
+                    "this member started without a log and cannot be elected yet: it has caught up to entry \
+                     {have} of {index}"
                 ));
             }
             VotingStatus::Voter if is_led => return None,
-            VotingStatus::Voter => return Some(self.no_leader_reason().0),
+            VotingStatus::Voter => return Some(self.tracker.no_leader_reason(view!(self)).0),
         };
         Some(text.to_owned())
     }

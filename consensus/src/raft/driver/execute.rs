@@ -18,7 +18,8 @@ use crate::lifecycle::DriverExit;
 use crate::member::Member;
 use crate::raft::block_metadata::wrap;
 use crate::raft::core::{Action, Event, Notice};
-use crate::raft::opening::{NoConfig, config_in_force};
+use crate::raft::error::StateError;
+use crate::raft::opening::config_in_force;
 use crate::support::{ConsenterSupport, WriteError};
 use crate::transport::{ClusterMessage, MessageKind};
 
@@ -26,7 +27,7 @@ impl Driver {
     pub(super) fn execute_actions(&mut self) {
         let mut actions = std::mem::take(&mut self.actions);
         actions.drain(..).for_each(|action| self.execute(action));
-        self.actions = actions; // keeps its memory for the next step
+        self.actions = actions; // reuse the allocation in the next step
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         self.follow_ups
             .extend(unsent.map(|(to, numbers)| Event::Unsent { to, numbers }));
@@ -105,7 +106,7 @@ impl Driver {
         }
     }
 
-    /// Queries the other consenters, of the config in force and of the one in `before`.
+    /// Queries the other consenters in the current config and in `before`.
     fn query_channel(&mut self, first: Option<Hash>, before: &Bytes) {
         let mut others = config_in_force(&*self.io.support).map_or(Vec::new(), |config| config.consenters);
         let former = RaftMetadata::read(before, Severity::Commit).map_or(Vec::new(), |read| read.consenters);
@@ -125,7 +126,8 @@ impl Driver {
         self.queries.query_channel(question, self.notices.clone());
     }
 
-    /// Raft recovers lost messages after a report; forwarded envelopes are retransmitted by number.
+    /// Sends a message. If sending fails, raft recovers once the peer is reported as unreachable, and forwarded
+    /// envelopes are retransmitted by number.
     fn send(&mut self, to: ConsenterId, kind: MessageKind, message: ClusterMessage) {
         let number = message.number();
         if self.io.transport.send(to, kind, message).is_ok() {
@@ -159,10 +161,10 @@ fn report(result: Result<(), WriteError>, written: Event) -> Event {
 fn config_applied(support: &dyn ConsenterSupport, number: BlockNumber) -> Event {
     match config_in_force(support) {
         Ok(config) => Event::ConfigApplied { number, config },
-        Err(NoConfig::OtherType(kind)) => Event::TypeChanged { number, kind },
-        Err(NoConfig::Unusable(reason)) => Event::WriteFailed(WriteError {
+        Err(StateError::OtherType(kind)) => Event::TypeChanged { number, kind },
+        Err(error) => Event::WriteFailed(WriteError {
             number,
-            reason: format!("it is written, but a raft chain cannot use its config: {reason}"),
+            reason: format!("the block was written, but a raft chain cannot use its config: {error}"),
         }),
     }
 }

@@ -8,9 +8,9 @@
 //!                               └──────────────────────────────────────────────┘
 //! ```
 //!
-//! It never waits for one operation: results are events too. So heartbeats continue while disks are busy.
+//! The driver never blocks on an operation: results arrive as events, so heartbeats continue while disks are busy.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `execute` | executes actions |
 //! | `queries` | requests to other orderers |
@@ -55,7 +55,7 @@ pub(super) struct Driver {
     began: Instant,
     timing: Timing,
     shared: Arc<SharedState<RaftProtocol>>,
-    /// Start of the oldest open log write.
+    /// Start time of the oldest in-flight log write.
     written_at: Option<Instant>,
     queries: PeerQueries,
     /// Blocks up to this one are being fetched.
@@ -134,7 +134,7 @@ impl Driver {
         {
             self.step(Event::Received { from, message });
         }
-        self.received = received; // keeps its memory, and what the core has not seen when it ends
+        self.received = received; // reuse the allocation, and keep unprocessed messages for shutdown
     }
 
     fn log_progress(&mut self, progress: Progress) {
@@ -182,7 +182,7 @@ impl Driver {
         self.core.step(event, &*self.io.support, &mut self.actions);
         self.shared.dropped.store(self.core.dropped(), Ordering::Relaxed);
         if led && !self.core.leads() {
-            self.io.transport.forget_heartbeats(); // but not the votes that this step wants sent
+            self.io.transport.forget_heartbeats(); // before queueing this step's votes, which must still be sent
         }
         self.execute_actions();
     }
@@ -251,7 +251,7 @@ impl ClusterDriver for Driver {
     fn publish(&mut self) {
         let intake = match self.core.intake() {
             Intake::Open | Intake::Paused if self.is_refused => Intake::NoLeader {
-                reason: "the leader does not know this node as a consenter".to_owned(),
+                reason: "the leader does not recognize this node as a consenter".to_owned(),
                 known_lost: false,
             },
             intake => intake,
@@ -282,7 +282,7 @@ impl ClusterDriver for Driver {
         }
         if let Some(reason) = &self.io.log_error {
             status.trouble = Some(format!(
-                "the disk of the raft log is full, waiting for space: {reason}"
+                "the raft log disk is full, waiting for free space: {reason}"
             ));
         }
         let load = self.load();
@@ -304,7 +304,7 @@ impl ClusterDriver for Driver {
     fn close_inbox(&self, exit: &DriverExit) -> bool {
         let count = self.shared.protocol.inbox.close().len();
         if count > 0 {
-            let reason = "the chain has ended".to_owned();
+            let reason = "the chain has stopped".to_owned();
             self.notices.notice(&Notice::GivenUp { count, reason });
         }
         *exit != DriverExit::Ended(Ended::Halted) || self.core.status().members.len() > 1

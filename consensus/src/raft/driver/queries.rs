@@ -1,7 +1,7 @@
 //! Requests to other orderers. At most one of each kind runs; [`PeerQueries::answer`] returns their results.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use configtx::Bundle;
@@ -15,11 +15,13 @@ use tokio::time::sleep;
 use crate::block_source::{BlockSource, Fork, Heights, read_pulled};
 use crate::member::Member;
 use crate::raft::core::{Candidate, Event};
+use crate::raft::error::StateError;
 use crate::raft::notices::Notices;
-use crate::raft::opening::{NoConfig, config_in_force, tip};
-use crate::support::{ConsenterSupport, WriteError, read_block};
+use crate::raft::opening::{config_in_force, tip};
+use crate::shell::lock;
+use crate::support::{BlockReadError, ConsenterSupport, WriteError, read_block};
 
-/// Pause between rounds of the channel query: it doubles from the first to the last.
+/// Backoff between rounds of the channel query; it doubles from the minimum to the maximum.
 const QUERY_BACKOFF_MIN: Duration = Duration::from_millis(50);
 const QUERY_BACKOFF_MAX: Duration = Duration::from_secs(4);
 
@@ -30,12 +32,12 @@ const NEW: Height = Height(1);
 pub(super) enum QueryResult {
     /// No consenter has more than the genesis block.
     IsNew,
-    /// Another orderer has a block 1; `is_known` if it equals that of this node's former ledger.
+    /// Another orderer has block 1. `is_known` is true if that block equals block 1 of this node's former ledger.
     HasBlocks { is_known: bool },
     /// Fetching blocks has ended.
     CaughtUp(Result<(), WriteError>),
     /// Some of the fetched blocks, and the number of the next one.
-    Pulled(Result<(Vec<Block>, BlockNumber), String>),
+    Pulled(Result<(Vec<Block>, BlockNumber), BlockReadError>),
     /// The newest config block of other orderers, if one responded.
     NewestConfig(Option<Block>),
     /// The height of a candidate, if it responded.
@@ -90,12 +92,13 @@ impl PeerQueries {
         self.channel = Some(asks.boxed());
     }
 
-    /// Reports a new channel without a query, since the config names no other orderer.
+    /// Reports a new channel without a query, because the config lists no other orderer.
     pub(super) fn skip_channel_query(&mut self) {
         self.channel = Some(std::future::ready(QueryResult::IsNew).boxed());
     }
 
-    /// Why the channel query has no result yet; none if it is not running or in its first round.
+    /// Returns the reason why the channel query has no result yet, or `None` if the query is not running or is still in
+    /// its first round.
     pub(super) fn waits_for(&self) -> Option<String> {
         self.channel.as_ref()?;
         lock(&self.waits_for).clone()
@@ -112,9 +115,7 @@ impl PeerQueries {
 
     /// Reads some of the fetched blocks, from `first` on.
     pub(super) fn read_pulled(&mut self, support: Arc<dyn ConsenterSupport>, first: BlockNumber) {
-        let read = tokio::task::spawn_blocking(move || read_pulled(&*support, first));
-        let read = read.map(|read| read.unwrap_or_else(|error| Err(error.to_string())));
-        self.blocks = Some(read.map(QueryResult::Pulled).boxed());
+        self.blocks = Some(read_pulled(support, first).map(QueryResult::Pulled).boxed());
     }
 
     /// Does nothing if the query is running.
@@ -164,7 +165,7 @@ async fn poll_query(question: &mut Option<BoxFuture<'static, QueryResult>>) -> Q
     }
 }
 
-/// Finds out whether the channel exists on other consenters.
+/// A query that determines whether the channel exists on other consenters.
 #[derive(Clone, Debug)]
 pub(super) struct ChannelQuery {
     pub(super) others: Vec<Member>,
@@ -211,21 +212,24 @@ impl ChannelQuery {
             .map(|(other, height)| {
                 let (host, port) = (&other.host, other.port);
                 match height {
-                    None => format!("{host}:{port} does not answer"),
-                    Some(Height(0)) => format!("{host}:{port} has no such channel"),
+                    None => format!("{host}:{port} is not responding"),
+                    Some(Height(0)) => format!("{host}:{port} does not have the channel"),
                     Some(height) => format!("{host}:{port} has height {height}"),
                 }
             });
         let told: Vec<_> = told.collect();
         let endpoints: Vec<_> = heights.endpoints.iter().map(ToString::to_string).collect();
         let waiting = format!(
-            "Waiting for {who} to say whether the channel still exists: {}",
+            "Waiting for {who} to report whether the channel still exists: {}",
             told.join(", ")
         );
         if endpoints.is_empty() {
             return waiting;
         }
-        format!("{waiting}; heights by other addresses: [{}]", endpoints.join(" "))
+        format!(
+            "{waiting}; heights reported at client endpoints: [{}]",
+            endpoints.join(" ")
+        )
     }
 }
 
@@ -237,14 +241,10 @@ fn have_no_blocks(heights: &Heights) -> bool {
         .all(|height| height.is_some_and(|height| height <= NEW))
 }
 
-fn lock(text: &Mutex<Option<String>>) -> MutexGuard<'_, Option<String>> {
-    text.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The event after blocks were fetched.
-pub(super) fn caught_up(support: &dyn ConsenterSupport) -> Result<Event, NoConfig> {
+/// Builds the event that reports a completed fetch.
+pub(super) fn caught_up(support: &dyn ConsenterSupport) -> Result<Event, StateError> {
     let config = config_in_force(support)?;
-    let tip = tip(support, None, config.consenters.len()).map_err(NoConfig::Unusable)?;
+    let tip = tip(support, None, config.consenters.len())?;
     Ok(Event::CaughtUp { tip, config })
 }
 
@@ -255,7 +255,7 @@ pub(super) fn newest_config(support: &dyn ConsenterSupport, block: &Block) -> Ev
     }
 }
 
-/// None if the newest block of the ledger cannot be read.
+/// Builds the event that reports a candidate's height. Returns `None` if the newest block of the ledger cannot be read.
 pub(super) fn candidate_height(
     support: &dyn ConsenterSupport,
     candidate: Candidate,
@@ -285,9 +285,9 @@ pub(super) fn has_several_endpoints(support: &dyn ConsenterSupport) -> bool {
     endpoints.len() > 1
 }
 
-fn lists_this_node(support: &dyn ConsenterSupport, block: &Block) -> Result<bool, String> {
-    let bundle = Bundle::from_block(block).map_err(|error| error.to_string())?;
-    match consenters_of(bundle.orderer()).map_err(|error| error.to_string())? {
+fn lists_this_node(support: &dyn ConsenterSupport, block: &Block) -> Result<bool, StateError> {
+    let bundle = Bundle::from_block(block).map_err(Box::new)?;
+    match consenters_of(bundle.orderer())? {
         Consenters::Raft(consenters) => Ok(support
             .own_place(&Member::from_raft_entries(&consenters))
             .is_some()),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_must_be_new_and_nobody_may_have_more() {
+    fn channel_is_new_if_majority_has_only_genesis() {
         for (endpoints, told, members, expected) in [
             (&[][..], &[][..], 1, true),
             (&[], &[None], 2, false),
@@ -349,7 +349,7 @@ mod tests {
         }
     }
 
-    /// Others that show these blocks 1.
+    /// A source whose orderers serve these hashes for block 1.
     struct Shows(Vec<Hash>);
 
     impl BlockSource for Shows {
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_became_of_a_channel_is_known_by_its_first_block_or_when_all_have_none() {
+    async fn removed_channel_status_follows_first_block_or_unanimous_absence() {
         let question = question(3, Some([7; 32]));
         let known = |is_known| Some(QueryResult::HasBlocks { is_known });
         for (told, shown, expected) in [
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_channel_is_not_new_as_soon_as_anybody_has_a_block_more() {
+    async fn channel_is_not_new_if_any_node_has_blocks() {
         let question = question(3, None);
         for (told, expected) in [
             (heights(&[], &[None, Some(0)]), None),
@@ -420,10 +420,10 @@ mod tests {
     }
 
     #[test]
-    fn who_is_waited_for_is_named() {
+    fn wait_message_names_the_awaited_consenters() {
         let text = question(4, None).waits_for(&heights(&[1], &[Some(1), Some(0), None]));
-        let expected = "Waiting for a majority of the consenters to say whether the channel still exists: o1:7050 has \
-                        height 1, o2:7050 has no such channel, o3:7050 does not answer; heights by other addresses: [1]";
+        let expected = "Waiting for a majority of the consenters to report whether the channel still exists: o1:7050 has \
+                        height 1, o2:7050 does not have the channel, o3:7050 is not responding; heights reported at client endpoints: [1]";
         assert_eq!(text, expected);
     }
 }

@@ -1,4 +1,4 @@
-//! Orderers in one process: chains over real logs, ledgers in memory, and a network that can be cut.
+//! An in-process cluster with real logs, in-memory ledgers and a network that can be partitioned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -41,23 +41,23 @@ pub(super) struct World {
     nodes: Vec<Arc<Node>>,
 }
 
-/// One orderer: what survives its restart, and the chain that runs now.
+/// An orderer's durable state and its running chain.
 pub(super) struct Node {
     pub(super) ledger: Mutex<Vec<Block>>,
     chain: Mutex<Option<Arc<dyn Chain>>>,
 }
 
-/// Who is connected with whom.
+/// Connectivity between nodes.
 #[derive(Default)]
 pub(super) struct Net {
     chains: Mutex<BTreeMap<ConsenterId, Arc<dyn Chain>>>,
     cut: Mutex<BTreeSet<ConsenterId>>,
-    /// Who has taken back its heartbeats.
+    /// Nodes that have discarded their queued heartbeats.
     forgot: Mutex<BTreeSet<ConsenterId>>,
 }
 
 impl World {
-    /// `count` orderers that were never started.
+    /// Creates `count` orderers without starting them.
     pub(super) fn new(count: usize) -> Self {
         let genesis = block::next(BlockNumber(0), &[0; 32], vec![Bytes::from_static(b"config")]);
         let node = || {
@@ -91,7 +91,7 @@ impl World {
         self.folder.path().join(id.to_string())
     }
 
-    /// What makes the chains of a node over what it has on its disk.
+    /// Creates a node's consenter from its data on disk.
     pub(super) fn consenter(&self, id: u64) -> RaftConsenter {
         RaftConsenter::new(RaftNode {
             wal: SharedWal::new(Arc::new(open_log(&self.folder(id)))),
@@ -101,12 +101,12 @@ impl World {
         })
     }
 
-    /// Makes the chain of a node.
+    /// Creates the chain of a node.
     fn open(&self, consenter: &RaftConsenter, id: u64) -> Result<Arc<dyn Chain>, HandleChainError> {
         let metadata = {
             let ledger = self.node(id).ledger.lock().unwrap();
-            let said = block::orderer_metadata(ledger.last().unwrap()).unwrap();
-            ConsenterMetadata(said.unwrap_or_default().consenter_metadata)
+            let recorded = block::orderer_metadata(ledger.last().unwrap()).unwrap();
+            ConsenterMetadata(recorded.unwrap_or_default().consenter_metadata)
         };
         let support = Support {
             channel: ChannelId::parse("testchannel").unwrap(),
@@ -139,11 +139,11 @@ impl World {
         chain.halt().await;
         self.net.chains.lock().unwrap().remove(&ConsenterId(id));
         drop(chain);
-        // The tasks of the chain let go of the log a moment after the chain's end is known, mostly within this.
+        // The chain's tasks release the log shortly after the chain stops, usually within this time.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
-    /// The leader that all nodes that run and are connected agree on.
+    /// Waits until all running, connected nodes agree on a leader, and returns it.
     pub(super) async fn leader(&self) -> u64 {
         for _ in 0..WAITS_MAX {
             let cut = self.net.cut.lock().unwrap().clone();
@@ -168,7 +168,7 @@ impl World {
             .collect()
     }
 
-    /// Names of the envelopes in each block of a node but the first.
+    /// Returns the envelope names in each of a node's blocks, excluding the genesis block.
     pub(super) fn blocks(&self, id: u64) -> Vec<Vec<String>> {
         let ledger = self.node(id).ledger.lock().unwrap();
         let names = |block: &Block| block.data.as_ref().unwrap().data.iter().map(name).collect();
@@ -247,7 +247,7 @@ impl Revalidate for Support {
     }
 }
 
-/// Blocks are signed by the ledger's side.
+/// Never called: the ledger signs blocks.
 impl Keys for Support {
     fn sign(&self, _message: &[u8]) -> Bytes {
         unreachable!("a raft chain does not ask for it")
@@ -375,7 +375,7 @@ impl ConsenterSupport for Support {
     }
 }
 
-/// One node's way to the others.
+/// A node's transport to the other nodes.
 struct Wires {
     id: ConsenterId,
     net: Arc<Net>,

@@ -10,7 +10,7 @@ use super::*;
 use crate::consenter::Members;
 use crate::testing::vector;
 
-/// 2027: the authorities of the vectors are valid, their `tls-expired` is not.
+/// A time in 2027, when the test vectors' CAs are valid and their `tls-expired` certificate is not.
 const NOW: Duration = Duration::from_hours(500_000);
 
 fn raft_three() -> Bundle {
@@ -37,7 +37,7 @@ fn with_metadata(bundle: &Bundle, change: impl FnOnce(&mut ConfigMetadata)) -> B
     })
 }
 
-fn judge(old: Option<&Bundle>, new: &Bundle, active: &[u64]) -> Result<(), String> {
+fn check_change(old: Option<&Bundle>, new: &Bundle, active: &[u64]) -> Result<(), String> {
     let members = Members {
         ids: [1, 2, 3].map(ConsenterId).to_vec(),
         active: active.iter().copied().map(ConsenterId).collect(),
@@ -51,7 +51,7 @@ fn judge(old: Option<&Bundle>, new: &Bundle, active: &[u64]) -> Result<(), Strin
     RaftValidator.validate(&change).map_err(|error| error.to_string())
 }
 
-/// A consenter of the vectors' orderer organisation that is in no channel.
+/// Returns a consenter that belongs to the orderer organisation of the test vectors and is not a member of any channel.
 fn fourth() -> Consenter {
     let folder = "crypto/ordererOrganizations/ord.vec.test/orderers/o4.ord.vec.test/tls/server.crt";
     consenter("o4.ord.vec.test", folder)
@@ -67,31 +67,31 @@ fn consenter(host: &str, certificate: &str) -> Consenter {
 }
 
 #[test]
-fn what_changes_no_member_needs_nobody_alive() {
+fn update_without_member_change_needs_no_live_members() {
     let old = raft_three();
     let new = with_metadata(&old, |metadata| {
         metadata.consenters.reverse();
         metadata.consenters[0].host = "elsewhere".to_owned();
         metadata.options.as_mut().unwrap().election_tick = 20;
     });
-    assert_eq!(judge(Some(&old), &new, &[]), Ok(()));
-    assert_eq!(judge(None, &new, &[]), Ok(()));
+    assert_eq!(check_change(Some(&old), &new, &[]), Ok(()));
+    assert_eq!(check_change(None, &new, &[]), Ok(()));
 }
 
 #[test]
-fn one_may_come_while_a_quorum_of_the_new_set_is_alive() {
+fn adding_member_requires_live_quorum_of_new_set() {
     let old = raft_three();
     let new = with_metadata(&old, |metadata| metadata.consenters.push(fourth()));
-    assert_eq!(judge(Some(&old), &new, &[1, 2, 3]), Ok(()));
+    assert_eq!(check_change(Some(&old), &new, &[1, 2, 3]), Ok(()));
     assert_eq!(
-        judge(Some(&old), &new, &[1, 2]).unwrap_err(),
-        "2 out of 3 nodes are alive, configuration will result in quorum loss: to add one, 3 of the 4 consenters that \
-         there would be must be alive, 2 are known to be"
+        check_change(Some(&old), &new, &[1, 2]).unwrap_err(),
+        "2 out of 3 nodes are alive, configuration will result in quorum loss: to add a consenter, 3 of the \
+         resulting 4 consenters must be alive, but only 2 are known to be alive"
     );
 }
 
 #[test]
-fn each_fault_is_named() {
+fn each_metadata_fault_has_its_own_error() {
     type Change = fn(&mut ConfigMetadata);
     let old = raft_three();
     let cases: [(Change, &str); 6] = [
@@ -109,7 +109,7 @@ fn each_fault_is_named() {
         ),
         (
             |m| m.consenters.truncate(1),
-            "more than one consenter changes: none added, ",
+            "update changes more than one consenter: none added, ",
         ),
         (
             |m| m.consenters[1].server_tls_cert = m.consenters[0].client_tls_cert.clone(),
@@ -122,7 +122,7 @@ fn each_fault_is_named() {
         ),
     ];
     for (change, expected) in cases {
-        let error = judge(Some(&old), &with_metadata(&old, change), &[1, 2, 3]).unwrap_err();
+        let error = check_change(Some(&old), &with_metadata(&old, change), &[1, 2, 3]).unwrap_err();
         assert!(error.starts_with(expected), "{error}");
     }
 }
@@ -132,40 +132,40 @@ fn metadata_may_not_be_emptied() {
     let old = raft_three();
     let new = with_type(&old, |consensus| consensus.metadata.clear());
     assert!(
-        judge(Some(&old), &new, &[1, 2, 3])
+        check_change(Some(&old), &new, &[1, 2, 3])
             .unwrap_err()
             .starts_with("invalid new config metadata: etcdraft metadata is empty")
     );
 }
 
 #[test]
-fn an_expired_certificate_is_forgiven_to_those_who_have_it_already() {
+fn expired_certificate_is_tolerated_for_existing_members() {
     let expired = || consenter("o9.ord.vec.test", "crypto/extra/tls-expired/cert.pem");
     let old = raft_three();
     let new = with_metadata(&old, |metadata| metadata.consenters.push(expired()));
-    let error = judge(Some(&old), &new, &[1, 2, 3]).unwrap_err();
+    let error = check_change(Some(&old), &new, &[1, 2, 3]).unwrap_err();
     assert!(
         error.contains("o9.ord.vec.test:7050") && error.contains("has expired"),
         "{error}"
     );
-    // The same consenter, there from the beginning.
-    assert_eq!(judge(Some(&new), &new, &[]), Ok(()));
-    assert_eq!(judge(None, &new, &[]), Ok(()));
+    // The same consenter is accepted if it was already a member.
+    assert_eq!(check_change(Some(&new), &new, &[]), Ok(()));
+    assert_eq!(check_change(None, &new, &[]), Ok(()));
 }
 
 #[test]
-fn a_joined_config_is_refused_without_the_words_for_updates() {
+fn join_config_errors_omit_the_update_prefix() {
     let new = with_metadata(&raft_three(), |metadata| {
         metadata.options.as_mut().unwrap().heartbeat_tick = 10;
     });
     assert_eq!(
-        judge(None, &new, &[]).unwrap_err(),
+        check_change(None, &new, &[]).unwrap_err(),
         "ElectionTick (10) must be greater than HeartbeatTick (10)"
     );
 }
 
 #[test]
-fn on_the_way_to_bft_endpoints_of_organisations_are_asked_for_in_the_words_tools_compare() {
+fn migration_to_bft_requires_organisation_endpoints() {
     let block = Block::decode(vector("blocks/raft-one-v2.block")).unwrap();
     let old = Bundle::from_block(&block).unwrap();
     let mut config = old.config().clone();
@@ -176,17 +176,17 @@ fn on_the_way_to_bft_endpoints_of_organisations_are_asked_for_in_the_words_tools
     }
     let without = Bundle::new(old.channel_id().clone(), config).unwrap();
     let new = with_type(&without, |consensus| consensus.r#type = "BFT".to_owned());
-    let told = judge(Some(&without), &new, &[]).unwrap_err();
+    let told = check_change(Some(&without), &new, &[]).unwrap_err();
     let expected = "illegal orderer config detected during consensus metadata validation: endpoints of org OrdererOrg \
                     are missing";
     assert!(told.starts_with(expected), "{told}");
 }
 
 #[test]
-fn which_other_type_may_follow_is_left_to_the_maintenance_step() {
+fn next_consensus_type_is_left_to_maintenance_checks() {
     let old = raft_three();
     for kind in ["solo", "hesse", "BFT"] {
         let new = with_type(&old, |consensus| kind.clone_into(&mut consensus.r#type));
-        assert_eq!(judge(Some(&old), &new, &[]), Ok(()), "{kind}");
+        assert_eq!(check_change(Some(&old), &new, &[]), Ok(()), "{kind}");
     }
 }

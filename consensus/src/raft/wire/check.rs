@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use protos::ConsenterId;
+use protos::limits::{LIST_ELEMENTS_FLOOR, LimitError, check_elements, contents, list_limit};
 use protos::wire::common::Block;
 use protos::wire::raftpb::{self, ConfChange, ConfChangeType, EntryType};
 use raft::eraftpb::MessageType;
@@ -10,63 +11,74 @@ use raft::eraftpb::MessageType;
 use super::{Incoming, MessageClass, from_wire};
 use crate::raft::node::Node;
 
-/// Above the limit of the cluster service, so it only matters if that is misconfigured.
+/// Maximum message size. It exceeds the cluster service's limit, so it applies only if that limit is misconfigured.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
 
-/// Terms and indexes of a running cluster stay far below; above, additions could overflow.
+/// The size of an entry without data: its type, term and index are required fields.
+const ENTRY_BYTES_MIN: usize = 8;
+/// Enough for 90,000 voters.
+const SNAPSHOT_METADATA_BYTES_MAX: usize = 1 << 20;
+
+/// Maximum term or index. Real clusters stay far below it; larger values could overflow in additions.
 const NUMBER_MAX: u64 = 1 << 62;
 
-/// Most terms ahead of ours. Terms count elections.
+/// Maximum number of terms by which a message may be ahead of this member.
 const TERM_JUMP_MAX: u64 = 1 << 32;
 
 /// Why a message is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::raft) enum Refusal {
-    #[error("message is {bytes} bytes, at most {MESSAGE_BYTES_MAX} are allowed")]
+    #[error("message size of {bytes} bytes exceeds the limit of {MESSAGE_BYTES_MAX}")]
     TooLarge { bytes: usize },
-    #[error("message does not decode: {0}")]
+    #[error("message {0}")]
+    Limit(#[from] LimitError),
+    #[error("cannot decode message: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("message claims to be from {claimed}, but its sender is {from}")]
     WrongSender { claimed: u64, from: ConsenterId },
-    #[error("message is for {to}, this is {own}")]
+    #[error("message is addressed to member {to}, but this node is member {own}")]
     WrongAddressee { to: ConsenterId, own: ConsenterId },
-    #[error("message type {0} is not one that members send each other")]
+    #[error("message type {0} is not allowed between members")]
     Type(i32),
     #[error("{what} {value} is out of range")]
     Range { what: &'static str, value: u64 },
-    #[error("{leader} leads term {term}, not {from}")]
+    #[error("the leader of term {term} is {leader}, not {from}")]
     SecondLeader {
         leader: ConsenterId,
         term: u64,
         from: ConsenterId,
     },
-    #[error("found entry {found} where entry {expected} should be")]
+    #[error("expected entry {expected}, found entry {found}")]
     Gap { expected: u64, found: u64 },
-    #[error("entry {index} has term {term}, after one of {before}, in a message of {of}")]
+    #[error(
+        "entry {index} has term {term}, but the previous entry has term {before} and the message has term {of}"
+    )]
     EntryTerm {
         index: u64,
         term: u64,
         before: u64,
         of: u64,
     },
-    #[error("entry {index} has type {kind}, which is not used")]
+    #[error("entry {index} has unsupported type {kind}")]
     EntryType { index: u64, kind: i32 },
-    #[error("entry {index} is not a membership change of one member")]
+    #[error("entry {index} is not a valid single-member configuration change")]
     ConfChange { index: u64 },
-    #[error("entry {index} is not a block")]
+    #[error("entry {index} does not contain a block")]
     NoBlock { index: u64 },
-    #[error("entry {index} has block {found}, but block {expected} should follow")]
+    #[error("entry {index} contains block {found}, expected block {expected}")]
     BlockNumber { index: u64, found: u64, expected: u64 },
-    #[error("entries or a snapshot in a message that cannot have any")]
+    #[error("this message type must not contain entries or a snapshot")]
     Surplus,
     #[error("snapshot {0}")]
     Snapshot(&'static str),
-    #[error("it confirms entry {index}, but this leader's last entry is {last}")]
+    #[error("the follower acknowledges entry {index}, but this leader's last entry is {last}")]
     Unsent { index: u64, last: u64 },
-    #[error("it confirms entry {index} of term {term}, but this leader's is of term {own}")]
+    #[error(
+        "the follower acknowledges entry {index} with term {term}, but this leader's entry has term {own}"
+    )]
     OtherEntry { index: u64, term: u64, own: u64 },
-    /// Not the sender's fault.
-    #[error("the leader presumes entry {commit}, the last one here is {last}")]
+    /// The local log is incomplete; the sender is not at fault.
+    #[error("the leader's commit index is {commit}, but the local log ends at entry {last}")]
     Lost { commit: u64, last: u64 },
 }
 
@@ -83,12 +95,13 @@ impl Refusal {
 
 type CheckResult = Result<(), Refusal>;
 
-/// Decodes a message of `from`, who is authenticated, and checks it against the state of `node`.
+/// Decodes a message from the authenticated sender `from`, and checks it against the state of `node`.
 pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> Result<Incoming, Refusal> {
     if payload.len() > MESSAGE_BYTES_MAX {
         let bytes = payload.len();
         return Err(Refusal::TooLarge { bytes });
     }
+    check_limits(payload)?;
     let mut message = raftpb::Message::decode(payload.clone())?;
     check_addresses(from, &message, node)?;
     let (kind, class) = classify(message.r#type)?;
@@ -117,6 +130,25 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
     Ok(incoming)
 }
 
+/// Limits the memory used for decoding. Every message from a correct member is within these limits.
+fn check_limits(message: &[u8]) -> Result<(), LimitError> {
+    // The numbers here and below are field numbers of `raftpb.Message`, `Entry` and `Snapshot`.
+    let (entries, snapshots) = (|| contents(message, 7), || contents(message, 9));
+    let entries_max = LIST_ELEMENTS_FLOOR.max(message.len() / ENTRY_BYTES_MIN);
+    LimitError::check(entries().count(), entries_max, "entries")?;
+    // `responses` is only for a node's own storage. Nested messages would escape all limits here.
+    LimitError::check(contents(message, 14).count(), 0, "nested messages")?;
+    let metadata = snapshots().flat_map(|snapshot| contents(snapshot, 2));
+    LimitError::check(
+        metadata.map(<[u8]>::len).sum(),
+        SNAPSHOT_METADATA_BYTES_MAX,
+        "bytes of snapshot metadata",
+    )?;
+    let blocks = entries().flat_map(|entry| contents(entry, 4));
+    let mut blocks = blocks.chain(snapshots().flat_map(|snapshot| contents(snapshot, 1)));
+    blocks.try_for_each(|block| check_elements(block, 2, list_limit(block.len())))
+}
+
 fn check_addresses(from: ConsenterId, message: &raftpb::Message, node: &Node) -> CheckResult {
     if message.from != from.0 || from.0 == 0 {
         let claimed = message.from;
@@ -129,7 +161,8 @@ fn check_addresses(from: ConsenterId, message: &raftpb::Message, node: &Node) ->
     Ok(())
 }
 
-/// Refuses message types that are local, for reads, of other versions, or forwarded proposals.
+/// Classifies a message type. Rejects local message types, read requests, types from other versions, and forwarded
+/// proposals.
 fn classify(kind: i32) -> Result<(MessageType, MessageClass), Refusal> {
     let known = raftpb::MessageType::try_from(kind).map_err(|_| Refusal::Type(kind))?;
     Ok(match known {
@@ -246,7 +279,7 @@ fn check_append(message: &raftpb::Message, node: &Node) -> CheckResult {
     Ok(())
 }
 
-/// `number` is that of the newest block before the entry, where it is known.
+/// `number` is the latest block number before the entry, if known.
 fn check_entry(entry: &raftpb::Entry, number: &mut Option<u64>) -> CheckResult {
     let index = entry.index;
     let data = entry.data.clone().unwrap_or_default();
@@ -301,24 +334,24 @@ fn check_snapshot(message: &raftpb::Message) -> CheckResult {
     let metadata = snapshot.metadata.as_ref();
     let metadata = metadata.ok_or(Refusal::Snapshot("has no metadata"))?;
     if metadata.index == 0 || metadata.index > NUMBER_MAX {
-        return Err(Refusal::Snapshot("has an index out of range"));
+        return Err(Refusal::Snapshot("has an out-of-range index"));
     }
     if metadata.term == 0 || metadata.term > message.term {
-        return Err(Refusal::Snapshot("has a term out of range"));
+        return Err(Refusal::Snapshot("has an out-of-range term"));
     }
     check_voters(metadata.conf_state.as_ref())?;
     let block = block_of(snapshot.data.clone().unwrap_or_default());
-    block.map(drop).ok_or(Refusal::Snapshot("holds no block"))
+    block.map(drop).ok_or(Refusal::Snapshot("contains no block"))
 }
 
 fn check_voters(state: Option<&raftpb::ConfState>) -> CheckResult {
-    let state = state.ok_or(Refusal::Snapshot("names no voters"))?;
+    let state = state.ok_or(Refusal::Snapshot("lists no voters"))?;
     let mut voters = state.voters.clone();
     voters.sort_unstable();
     voters.dedup();
     if voters.is_empty() || voters[0] == 0 || voters.len() != state.voters.len() {
         return Err(Refusal::Snapshot(
-            "has missing voters, duplicates, or voters without id",
+            "has an empty voter list, duplicate voters, or a voter with id 0",
         ));
     }
     let is_plain = state.learners.is_empty()
@@ -328,7 +361,7 @@ fn check_voters(state: Option<&raftpb::ConfState>) -> CheckResult {
     if is_plain {
         return Ok(());
     }
-    Err(Refusal::Snapshot("is in the middle of a change of members"))
+    Err(Refusal::Snapshot("has an unfinished membership change"))
 }
 
 /// The commit index in a heartbeat covers only entries that this member has confirmed, so it must have them.

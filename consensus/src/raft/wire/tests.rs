@@ -24,7 +24,7 @@ fn block_bytes(number: u64) -> Bytes {
         .into()
 }
 
-/// A follower in term 2 of members 1 to 3, whose entries 4 to 6 are blocks 1 to 3, 5 of them committed.
+/// Returns a term-2 follower among members 1 to 3. Entries 4 to 6 hold blocks 1 to 3, and the commit index is 5.
 fn follower() -> Node {
     follower_among(&[OWN, PEER, OTHER])
 }
@@ -58,7 +58,7 @@ fn follower_among(voters: &[ConsenterId]) -> Node {
 }
 
 #[test]
-fn a_leader_that_falls_silent_is_forgotten_also_by_who_is_no_voter() {
+fn silent_leader_is_forgotten_even_by_non_voters() {
     for voters in [&[OWN, PEER, OTHER][..], &[PEER, OTHER]] {
         let mut node = follower_among(voters);
         settle(&mut node);
@@ -72,7 +72,7 @@ fn a_leader_that_falls_silent_is_forgotten_also_by_who_is_no_voter() {
 }
 
 #[test]
-fn a_granted_vote_waits_for_the_disk_also_where_its_sender_leads_in_the_same_step() {
+fn granted_vote_waits_for_sync_even_if_sender_becomes_leader() {
     let mut node = follower_among(&[OWN, PEER]);
     settle(&mut node);
     let vote = message(Type::Vote, |vote| {
@@ -89,7 +89,7 @@ fn a_granted_vote_waits_for_the_disk_also_where_its_sender_leads_in_the_same_ste
     assert!(ready.persisted_messages.iter().any(to_peer));
 }
 
-/// The same, elected in term 3.
+/// Returns the node from `follower` after its election in term 3.
 fn leader() -> Node {
     let mut node = follower();
     settle(&mut node);
@@ -104,7 +104,7 @@ fn leader() -> Node {
     node
 }
 
-/// Everything raft wants is durable at once.
+/// Processes all Raft output, treating every write as immediately durable.
 fn settle(node: &mut Node) {
     while node.has_ready() {
         let output = node.take_ready();
@@ -132,6 +132,52 @@ fn step(node: &mut Node, from: ConsenterId, message: &raftpb::Message) -> Result
     node.step(incoming);
     settle(node);
     Ok(())
+}
+
+#[test]
+fn lists_in_a_message_are_limited_before_decoding() {
+    let is_limited =
+        |bytes: Vec<u8>| matches!(read(PEER, &bytes.into(), &follower()), Err(Refusal::Limit(_)));
+    let floor = protos::limits::LIST_ELEMENTS_FLOOR;
+    for more in [0, 1] {
+        let with_block = message(Type::App, |append| {
+            let mut block = block::next(BlockNumber(1), &[0; 32], vec![Bytes::new(); floor - 1 + more]);
+            (block.header, block.metadata) = (None, None);
+            append.entries.push(Entry {
+                data: Some(block.encode_to_vec().into()),
+                ..Entry::default()
+            });
+        });
+        let with_voters = message(Type::Snap, |snap| {
+            // Two bytes for each voter, and ten for the other fields.
+            let conf_state = Some(ConfState {
+                voters: vec![1; (1 << 19) - 5 + more],
+                ..ConfState::default()
+            });
+            let snapshot = snap.snapshot.insert(Snapshot::default());
+            snapshot.metadata.insert(SnapshotMetadata::default()).conf_state = conf_state;
+        });
+        let empty_entries = [0x3a, 0x00].repeat(floor + more);
+        let inputs = [
+            empty_entries,
+            with_block.encode_to_vec(),
+            with_voters.encode_to_vec(),
+        ];
+        assert_eq!(inputs.map(is_limited), [more == 1; 3]);
+    }
+    let smallest_entries = message(Type::App, |append| {
+        append.entries = vec![Entry::default(); 2 * floor];
+    });
+    assert!(!is_limited(smallest_entries.encode_to_vec()));
+}
+
+#[test]
+fn nested_message_is_refused_before_decoding() {
+    let mut heartbeat = message(Type::Heartbeat, |_| {});
+    assert_eq!(step(&mut follower(), PEER, &heartbeat), Ok(()));
+    heartbeat.responses.push(raftpb::Message::default());
+    let refused = step(&mut follower(), PEER, &heartbeat);
+    assert!(matches!(refused, Err(Refusal::Limit(_))), "{refused:?}");
 }
 
 fn refusal(message: &raftpb::Message) -> String {
@@ -190,14 +236,14 @@ fn snap(state: Option<Snapshot>) -> raftpb::Message {
 }
 
 #[test]
-fn a_good_append_is_taken() {
+fn valid_append_is_accepted() {
     let mut node = follower();
     step(&mut node, PEER, &append(vec![entry(7, 2, 4), entry(8, 2, 5)])).unwrap();
     assert_eq!((node.last_index(), node.commit()), (8, 6));
 }
 
 #[test]
-fn what_is_sent_reads_as_it_was() {
+fn sent_messages_round_trip() {
     let mut node = leader();
     let confirmation = message(Type::AppResp, |answer| (answer.term, answer.index) = (3, 7));
     step(&mut node, PEER, &confirmation).unwrap();
@@ -220,9 +266,10 @@ fn fields_of_value_zero_are_written() {
     assert_eq!(message, expected);
 }
 
-/// etcd raft 3.5, which is in Fabric v2.5.0 to v2.5.15 and v3.0.0 to v3.1.4, has no message without a snapshot.
+/// etcd raft 3.5, which is used by Fabric v2.5.0 to v2.5.15 and v3.0.0 to v3.1.4, includes a snapshot field in every
+/// message.
 #[test]
-fn what_is_committed_is_told_beside_an_empty_snapshot_as_well() {
+fn commit_index_is_read_despite_empty_snapshot() {
     const EMPTY_SNAPSHOT: &[u8] = b"\x4a\x0a\x12\x08\x0a\x02\x28\x00\x10\x00\x18\x00";
     let append: [&[u8]; 3] = [
         // Type, to, from, term, log term, index, commit.
@@ -242,10 +289,7 @@ fn what_is_committed_is_told_beside_an_empty_snapshot_as_well() {
 #[test]
 fn a_message_that_does_not_decode_is_refused() {
     let error = read(PEER, &Bytes::from_static(b"\xff\xff"), &follower()).unwrap_err();
-    assert!(
-        error.to_string().starts_with("message does not decode"),
-        "{error}"
-    );
+    assert!(error.to_string().starts_with("cannot decode message"), "{error}");
 }
 
 #[test]
@@ -254,12 +298,12 @@ fn an_oversized_message_is_refused() {
     let error = read(PEER, &payload, &follower()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "message is 134217729 bytes, at most 134217728 are allowed"
+        "message size of 134217729 bytes exceeds the limit of 134217728"
     );
 }
 
 #[test]
-fn a_sender_speaks_for_itself() {
+fn mismatched_sender_id_is_refused() {
     let heartbeat = message(Type::Heartbeat, |heartbeat| heartbeat.from = 3);
     assert_eq!(
         refusal(&heartbeat),
@@ -270,14 +314,17 @@ fn a_sender_speaks_for_itself() {
 #[test]
 fn a_message_to_another_id_is_refused() {
     let heartbeat = message(Type::Heartbeat, |heartbeat| heartbeat.to = 5);
-    assert_eq!(refusal(&heartbeat), "message is for 5, this is 1");
+    assert_eq!(
+        refusal(&heartbeat),
+        "message is addressed to member 5, but this node is member 1"
+    );
 }
 
 #[test]
-fn types_that_members_do_not_send_are_refused() {
+fn unexpected_message_types_are_refused() {
     for kind in [0, 1, 2, 10, 11, 12, 13, 15, 16, 19, 20, 21, 22, 23, 24, -1] {
         let message = message(Type::Hup, |message| message.r#type = kind);
-        let expected = format!("message type {kind} is not one that members send each other");
+        let expected = format!("message type {kind} is not allowed between members");
         assert_eq!(refusal(&message), expected);
     }
 }
@@ -308,41 +355,35 @@ fn numbers_out_of_range_are_refused() {
 #[test]
 fn a_gap_in_the_entries_is_refused() {
     let gap = append(vec![entry(7, 2, 4), entry(9, 2, 5)]);
-    assert_eq!(refusal(&gap), "found entry 9 where entry 8 should be");
+    assert_eq!(refusal(&gap), "expected entry 8, found entry 9");
     let ahead = append(vec![entry(8, 2, 4)]);
-    assert_eq!(refusal(&ahead), "found entry 8 where entry 7 should be");
+    assert_eq!(refusal(&ahead), "expected entry 7, found entry 8");
 }
 
 #[test]
-fn falling_and_future_terms_of_entries_are_refused() {
+fn decreasing_and_future_entry_terms_are_refused() {
     let falling = append(vec![entry(7, 1, 4)]);
     assert_eq!(
         refusal(&falling),
-        "entry 7 has term 1, after one of 2, in a message of 2"
+        "entry 7 has term 1, but the previous entry has term 2 and the message has term 2"
     );
     let future = append(vec![entry(7, 3, 4)]);
     assert_eq!(
         refusal(&future),
-        "entry 7 has term 3, after one of 2, in a message of 2"
+        "entry 7 has term 3, but the previous entry has term 2 and the message has term 2"
     );
 }
 
 #[test]
-fn blocks_that_do_not_follow_are_refused() {
+fn non_consecutive_blocks_are_refused() {
     let skipped = append(vec![entry(7, 2, 5)]);
-    assert_eq!(
-        refusal(&skipped),
-        "entry 7 has block 5, but block 4 should follow"
-    );
+    assert_eq!(refusal(&skipped), "entry 7 contains block 5, expected block 4");
     let replayed = append(vec![entry(7, 2, 4), entry(8, 2, 4)]);
-    assert_eq!(
-        refusal(&replayed),
-        "entry 8 has block 4, but block 5 should follow"
-    );
+    assert_eq!(refusal(&replayed), "entry 8 contains block 4, expected block 5");
 }
 
 #[test]
-fn an_own_entry_that_gives_way_says_nothing_about_the_blocks_that_follow() {
+fn overwritten_entry_does_not_constrain_later_blocks() {
     let mut node = follower();
     let append = message(Type::App, |append| {
         (append.term, append.index, append.log_term) = (4, 6, 3);
@@ -353,46 +394,52 @@ fn an_own_entry_that_gives_way_says_nothing_about_the_blocks_that_follow() {
 }
 
 #[test]
-fn entries_that_are_no_blocks_are_refused() {
+fn non_block_entries_are_refused() {
     let mut rubbish = entry(7, 2, 4);
     rubbish.data = Some(Bytes::from_static(b"\x0a\xff"));
-    assert_eq!(refusal(&append(vec![rubbish])), "entry 7 is not a block");
+    assert_eq!(
+        refusal(&append(vec![rubbish])),
+        "entry 7 does not contain a block"
+    );
     let mut headless = entry(7, 2, 4);
     headless.data = Some(Bytes::from_static(b"\x12\x00"));
-    assert_eq!(refusal(&append(vec![headless])), "entry 7 is not a block");
+    assert_eq!(
+        refusal(&append(vec![headless])),
+        "entry 7 does not contain a block"
+    );
 }
 
 #[test]
-fn only_changes_of_one_voter_are_taken() {
+fn only_single_voter_changes_are_accepted() {
     for (kind, id) in [(2, 4), (3, 4), (0, 0), (9, 4)] {
         let append = append(vec![change_entry(kind, id)]);
         assert_eq!(
             refusal(&append),
-            "entry 7 is not a membership change of one member"
+            "entry 7 is not a valid single-member configuration change"
         );
     }
     for kind in [2, 7] {
         let mut entry = change_entry(0, 4);
         entry.r#type = kind;
-        let expected = format!("entry 7 has type {kind}, which is not used");
+        let expected = format!("entry 7 has unsupported type {kind}");
         assert_eq!(refusal(&append(vec![entry])), expected);
     }
     step(&mut follower(), PEER, &append(vec![change_entry(0, 4)])).unwrap();
 }
 
 #[test]
-fn a_term_has_one_leader() {
+fn second_leader_in_same_term_is_refused() {
     let mut node = follower();
     step(&mut node, PEER, &message(Type::Heartbeat, |_| {})).unwrap();
     for kind in [Type::Heartbeat, Type::App, Type::TimeoutNow] {
         let second = message(kind, |second| second.from = OTHER.0);
         let error = step(&mut node, OTHER, &second).unwrap_err();
-        assert_eq!(error.to_string(), "2 leads term 2, not 3");
+        assert_eq!(error.to_string(), "the leader of term 2 is 2, not 3");
     }
 }
 
 #[test]
-fn a_heartbeat_that_presumes_what_is_not_there_means_a_lost_log() {
+fn heartbeat_commit_beyond_log_indicates_log_loss() {
     let heartbeat = message(Type::Heartbeat, |heartbeat| heartbeat.commit = 7);
     let error = step(&mut follower(), PEER, &heartbeat).unwrap_err();
     assert_eq!(error, Refusal::Lost { commit: 7, last: 6 });
@@ -403,14 +450,14 @@ fn a_heartbeat_that_presumes_what_is_not_there_means_a_lost_log() {
 }
 
 #[test]
-fn a_leader_believes_no_confirmation_of_what_it_did_not_send() {
+fn leader_refuses_ack_for_unsent_entry() {
     let answer = message(Type::AppResp, |answer| (answer.term, answer.index) = (3, 99));
     let error = step(&mut leader(), PEER, &answer).unwrap_err();
     assert_eq!(error, Refusal::Unsent { index: 99, last: 7 });
 }
 
 #[test]
-fn a_leader_believes_no_confirmation_of_another_entry_than_its_own() {
+fn leader_refuses_ack_with_mismatched_entry_term() {
     let answer = |index, term| {
         message(Type::AppResp, |answer| {
             (answer.term, answer.index, answer.log_term) = (3, index, term);
@@ -431,7 +478,7 @@ fn a_leader_believes_no_confirmation_of_another_entry_than_its_own() {
 }
 
 #[test]
-fn a_confirmation_says_of_which_term_the_entry_is() {
+fn append_ack_carries_entry_term() {
     let mut node = follower();
     settle(&mut node);
     let append = append(vec![entry(7, 2, 4)]);
@@ -448,7 +495,7 @@ fn a_confirmation_says_of_which_term_the_entry_is() {
 }
 
 #[test]
-fn a_leader_contradicts_what_is_committed_here_if_it_has_another_entry_there() {
+fn conflict_with_committed_entry_is_flagged() {
     let contradicts = |change: fn(&mut raftpb::Message)| {
         let mut append = append(vec![entry(7, 4, 4)]);
         append.term = 4;
@@ -487,9 +534,9 @@ fn a_leader_contradicts_what_is_committed_here_if_it_has_another_entry_there() {
     }));
 }
 
-/// Etcd's raft of Fabric 2.4 and before does so.
+/// The etcd Raft version in Fabric 2.4 and earlier sends such rejections.
 #[test]
-fn a_refusal_that_names_an_entry_beyond_the_leaders_last_is_followed_by_an_earlier_one() {
+fn reject_hint_beyond_leader_log_retries_earlier_entry() {
     let mut node = leader();
     let refusal = message(Type::AppResp, |answer| {
         (answer.term, answer.index) = (3, 6);
@@ -505,7 +552,7 @@ fn a_refusal_that_names_an_entry_beyond_the_leaders_last_is_followed_by_an_earli
 }
 
 #[test]
-fn broken_snapshots_are_refused() {
+fn malformed_snapshots_are_refused() {
     let mut learners = snapshot(&[1, 2]);
     learners
         .metadata
@@ -524,21 +571,21 @@ fn broken_snapshots_are_refused() {
     for (state, expected) in [
         (None, "snapshot is missing"),
         (Some(Snapshot::default()), "snapshot has no metadata"),
-        (Some(no_index), "snapshot has an index out of range"),
-        (Some(future), "snapshot has a term out of range"),
-        (Some(no_block), "snapshot holds no block"),
-        (Some(learners), "snapshot is in the middle of a change of members"),
+        (Some(no_index), "snapshot has an out-of-range index"),
+        (Some(future), "snapshot has an out-of-range term"),
+        (Some(no_block), "snapshot contains no block"),
+        (Some(learners), "snapshot has an unfinished membership change"),
         (
             Some(snapshot(&[])),
-            "snapshot has missing voters, duplicates, or voters without id",
+            "snapshot has an empty voter list, duplicate voters, or a voter with id 0",
         ),
         (
             Some(snapshot(&[1, 1])),
-            "snapshot has missing voters, duplicates, or voters without id",
+            "snapshot has an empty voter list, duplicate voters, or a voter with id 0",
         ),
         (
             Some(snapshot(&[0, 1])),
-            "snapshot has missing voters, duplicates, or voters without id",
+            "snapshot has an empty voter list, duplicate voters, or a voter with id 0",
         ),
     ] {
         assert_eq!(refusal(&snap(state)), expected);
@@ -546,7 +593,7 @@ fn broken_snapshots_are_refused() {
 }
 
 #[test]
-fn a_good_snapshot_replaces_the_log() {
+fn valid_snapshot_replaces_the_log() {
     let mut node = follower();
     step(&mut node, PEER, &snap(Some(snapshot(&[1, 2])))).unwrap();
     assert_eq!((node.last_index(), node.commit()), (20, 20));
@@ -554,24 +601,24 @@ fn a_good_snapshot_replaces_the_log() {
 }
 
 #[test]
-fn entries_and_states_stand_only_where_they_belong() {
+fn entries_and_snapshots_in_wrong_message_types_are_refused() {
     let mut heartbeat = message(Type::Heartbeat, |_| {});
     heartbeat.entries = vec![entry(7, 2, 4)];
     assert_eq!(
         refusal(&heartbeat),
-        "entries or a snapshot in a message that cannot have any"
+        "this message type must not contain entries or a snapshot"
     );
     let mut append = append(vec![entry(7, 2, 4)]);
     append.snapshot = Some(snapshot(&[1, 2]));
     assert_eq!(
         refusal(&append),
-        "entries or a snapshot in a message that cannot have any"
+        "this message type must not contain entries or a snapshot"
     );
     let mut snap = snap(Some(snapshot(&[1, 2])));
     snap.entries = vec![entry(7, 2, 4)];
     assert_eq!(
         refusal(&snap),
-        "entries or a snapshot in a message that cannot have any"
+        "this message type must not contain entries or a snapshot"
     );
 }
 
@@ -653,7 +700,7 @@ proptest! {
     }
 
     #[test]
-    fn no_run_of_well_formed_messages_makes_raft_panic(
+    fn well_formed_message_sequences_never_panic(
         messages in prop::collection::vec((any_message(), any::<bool>()), 1..24),
         leads in any::<bool>(),
     ) {
@@ -661,7 +708,7 @@ proptest! {
         for (message, ticks) in messages {
             let from = ConsenterId(message.from);
             let incoming = read(from, &message.encode_to_vec().into(), &node);
-            // The core holds these back while they could not be answers to anything.
+            // The core drops vote responses that arrive before the request could have been sent.
             let is_early = |incoming: &Incoming| incoming.class == MessageClass::VoteResponse && !node.is_all_persisted();
             if let Ok(incoming) = incoming
                 && !is_early(&incoming)

@@ -1,14 +1,14 @@
-//! Recognises a copied log folder.
+//! Detects whether the log directory is a copy.
 //!
 //! ```text
 //! create `marker-<n>`, durably ──> name it in the log, durably ──> remove the others
 //! ```
-//! The log stores attributes of the marker file that no copy has: its creation time and the last change of its inode,
-//! or its inode number if the file system has no creation times. They survive restarts, remounts and renames. An old
-//! copy put over the folder brings back a marker that was removed, which is then another file. So a new marker is
-//! created at each start, and every minute while the log grows. After a crash there is the marker that the log names,
-//! and at most the one before. An older one means that a copy was put over a log with more files, whose newest files
-//! are still the original ones.
+//! The log stores attributes of the marker file that copying does not preserve: its creation time and inode change
+//! time, or its inode number if the file system has no creation times. These survive restarts, remounts and renames.
+//! Restoring an old copy over the directory recreates a removed marker as a different file, so a new marker is created
+//! at each start and every minute while the log grows. After a crash, the directory has the marker recorded in the log
+//! and at most its predecessor. An older marker means that a copy was restored over a log with more files, whose newest
+//! files are still the originals.
 //!
 //! Source: ADR 017.
 
@@ -23,14 +23,14 @@ use protos::ChannelId;
 use raft_engine::{Engine, LogBatch};
 
 use super::batch::Batch;
-use super::read::read_identity;
+use super::read::{ReadError, read_identity};
 use super::records::{marker_bytes, read_marker};
-use super::{EngineLog, State, TABLE, at, engine_error, io_error, lock};
+use super::{EngineLog, State, TABLE, engine_error, io_error, lock};
 use crate::wal::{Identity, LogError, LogWrite};
 
 /// Name of the record in the table.
 const MARKER: &[u8] = b"marker";
-/// How names of markers begin; a number follows.
+/// File name prefix of markers, followed by a number.
 const PREFIX: &str = "marker-";
 
 /// Attributes of a marker file.
@@ -80,9 +80,9 @@ impl Marker {
         }
     }
 
-    /// Users cannot set the time of an inode's last change, nor on Linux its creation time, so one match is enough. The
-    /// former does not survive `chown`; btrfs before Linux 6.17 may lose the latter in a power cut; and some file
-    /// systems assign new inode numbers at each mount.
+    /// Whether two markers are the same file. Users cannot set the inode change time, or the creation time on Linux, so
+    /// one matching timestamp is enough. The change time does not survive `chown`, btrfs before Linux 6.17 may lose the
+    /// creation time in a power failure, and some file systems assign new inode numbers at each mount.
     fn is_same(self, found: Self) -> bool {
         if self.changed != 0 && self.changed == found.changed {
             return true;
@@ -102,7 +102,7 @@ impl Marker {
             match fs::remove_file(&path) {
                 // Network file systems may report this for files that were just removed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                // Where the file was damaged, something else may be in its place.
+                // After corruption, the path may be a directory.
                 Err(error) if error.kind() == io::ErrorKind::IsADirectory => fs::remove_dir_all(&path),
                 removed => removed,
             }
@@ -114,7 +114,7 @@ fn path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("{PREFIX}{number}"))
 }
 
-/// Of the markers in a folder.
+/// Returns the numbers of the markers in a directory.
 fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -126,18 +126,18 @@ fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// The marker that the log names; none if the log is from a program without markers.
+/// Returns the marker recorded in the log; `None` if the log was written by a version without markers.
 fn read_named(engine: &Engine, folder: &Path) -> Result<Option<Marker>, LogError> {
     let named = engine.get(TABLE, MARKER);
     let named = named.map(|bytes| read_marker(&bytes)).transpose();
-    named.map_err(|error| at(folder, format!("marker: {error}")))
+    named.map_err(|error| LogError::failed(folder, ReadError::record("marker", error)))
 }
 
 /// Creates a new marker for the original folder.
 pub(super) fn renew(engine: &Engine, folder: &Path, state: &Mutex<State>) -> Result<(), LogError> {
     if let Some(before) = read_named(engine, folder)? {
         let removed = before.remove_others(folder);
-        removed.map_err(|error| io_error(folder, &error))?;
+        removed.map_err(|error| io_error(folder, error))?;
     }
     name_new(engine, folder, state, LogBatch::default())
 }
@@ -149,13 +149,13 @@ fn name_new(
     state: &Mutex<State>,
     mut batch: LogBatch,
 ) -> Result<(), LogError> {
-    let marker = Marker::create(folder).map_err(|error| io_error(folder, &error))?;
+    let marker = Marker::create(folder).map_err(|error| io_error(folder, error))?;
     let named = batch.put(TABLE, MARKER.to_vec(), marker_bytes(marker));
-    named.map_err(|error| engine_error(folder, &error))?;
+    named.map_err(|error| engine_error(folder, error))?;
     let mut state = lock(state);
     if let Err(error) = state.commit(engine, folder, &mut batch) {
-        if error.is_disk_full {
-            let _ = fs::remove_file(path(folder, marker.number)); // nothing was written that names it
+        if error.is_disk_full() {
+            let _ = fs::remove_file(path(folder, marker.number)); // the log does not reference this marker
         }
         return Err(error);
     }
@@ -163,7 +163,7 @@ fn name_new(
     drop(state);
     marker
         .remove_others(folder)
-        .map_err(|error| io_error(folder, &error))
+        .map_err(|error| io_error(folder, error))
 }
 
 impl EngineLog {
@@ -172,20 +172,20 @@ impl EngineLog {
     pub(super) fn recognise(&self, markers: &Path) -> Result<(), LogError> {
         let named = read_named(&self.engine, &self.folder)?;
         let is_original = named.map_or(Ok(true), |marker| marker.is_in(markers));
-        let is_original = is_original.map_err(|error| io_error(markers, &error))?;
+        let is_original = is_original.map_err(|error| io_error(markers, error))?;
         if !is_original {
             let (copied, _) = self.rewrite_identities(Identity::copied)?;
             return name_new(&self.engine, &self.folder, &self.state, copied);
         }
         match renew(&self.engine, &self.folder, &self.state) {
             // The previous marker stays valid, and the next compaction tries again.
-            Err(error) if error.is_disk_full => Ok(()),
+            Err(error) if error.is_disk_full() => Ok(()),
             renewed => renewed,
         }
     }
 
-    /// Accepts a copy as the original, so its members vote again: for folders that were moved or restored without later
-    /// changes. Returns the affected channels.
+    /// Accepts a copied log as the original, so that this node votes again. Intended for directories that were moved or
+    /// restored without later changes to the original. Returns the affected channels.
     pub fn accept_copy(&self) -> Result<Vec<ChannelId>, LogError> {
         let (mut batch, channels) = self.rewrite_identities(Identity::accepted)?;
         self.state().commit(&self.engine, &self.folder, &mut batch)?;
@@ -209,7 +209,7 @@ impl EngineLog {
                 ..LogWrite::default()
             };
             let added = batch.add(name, &write);
-            added.map_err(|reason| at(&self.folder, format!("log of channel {name}: {reason}")))?;
+            added.map_err(|error| LogError::failed(&self.folder, error))?;
             changed.push(name.clone());
         }
         Ok((batch.finish().0, changed))

@@ -6,39 +6,39 @@
 //! <SnapDir>/<channel>/     the newest checkpoints as files, for tools (`snap_dir`)
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `batch` | a row of [`LogWrite`]s as one engine batch |
-//! | `lost` | what becomes of logs that cannot be read |
+//! | `batch` | combines [`LogWrite`]s into one engine batch |
+//! | `error` | classifies failures of the engine and the file system |
+//! | `lost` | handles unreadable logs |
 //! | `marker` | whether the folder is the original or a copy |
-//! | `rewrite` | what a restart finds after a sync has failed |
-//! | `read` | what the engine has, read back and checked |
+//! | `rewrite` | recovery after a failed sync |
+//! | `read` | reads and validates the engine's contents |
 //! | `records` | the small records as bytes |
 //! | `snap_dir` | the files of the checkpoints |
 //!
 //! # In the engine
-//! The engine knows *groups*, each with a row of entries and some records by name. Group 1 is the table of channels:
-//! record `channel/<name>` has the channel's number, or 0 once it was removed; `next` has the next one to give away;
-//! `marker` names the file by which the folder is known.
-//! Channel `n` has two groups: `2n` has its entries (`eraftpb.Entry`) and its records; `2n + 1` has one entry, of index
-//! 1, whose data is the newest checkpoint. Entries lie on the disk only, records in memory as well, and a checkpoint has
-//! a whole block in it. Numbers are never given away twice, so nothing of a removed channel can come back.
-//! A channel that was removed from this node alone keeps its number, with what a member must not forget ([`retire`]):
-//! some records, a checkpoint, and the few entries behind it.
+//! The engine stores *groups*, each with a sequence of entries and named records. Group 1 is the channel table: record
+//! `channel/<name>` holds the channel's number, or 0 after removal; `next` holds the next unused number; `marker`
+//! identifies the directory's marker file. Channel `n` has two groups: `2n` holds its entries (`eraftpb.Entry`) and
+//! records; `2n + 1` holds one entry, at index 1, whose data is the latest checkpoint. A checkpoint contains a whole
+//! block, and entries are stored only on disk, whereas records are also kept in memory. Numbers are never reused, so
+//! data of a removed channel cannot reappear. A channel removed from this node only keeps its number and the state that
+//! a member must not forget ([`retire`]): some records, a checkpoint, and the few entries after it.
 //!
 //! # What is durable when
-//! A [`write`](Wal::write) is one batch with one checksum, synced before it returns: after a crash it is there as
-//! a whole or not at all, and a torn one at the end of the newest file is cut off at the next start. Bytes that were
-//! damaged later are found by checksums. In entries: the logs of their channels are lost, the others go on. In the
-//! structure of a file that is not the newest: all are, and [`EngineLog::open`] begins anew beside the damaged files. In the
-//! structure of the newest file the engine cannot tell damage from a torn end, and cuts there; a member that lost what its
-//! ledger holds notices that (`docs/adr/017-a-member-that-lost-its-log-only-follows.md`).
+//! A [`write`](Wal::write) is one checksummed batch, synced before it returns. It is atomic across crashes: a torn
+//! batch at the end of the newest file is truncated at the next start. Checksums detect later corruption. Corrupt
+//! entries lose only the logs of their channels. Structural corruption in an older file loses all logs, and
+//! [`EngineLog::open`] starts a new log next to the corrupt files. In the newest file, the engine cannot distinguish
+//! structural corruption from a torn tail and truncates there; a member detects this if its ledger contains the lost
+//! entries (`docs/adr/017-a-member-that-lost-its-log-only-follows.md`).
 //!
 //! # Sizes
-//! A file has 32 MiB. Every 10 s, if the files have more than 256 MiB together, old ones are let go: what is needed of
-//! them is written anew into other files, of which there are at least 32 MiB before they are tidied up in turn. Up to 12
-//! files that were let go are kept and written over, since a file that does not grow syncs faster. So the folder has up
-//! to 700 MB beside what the channels need: about twice `SnapshotIntervalSize` each. Nothing is compressed.
+//! Each file is 32 MiB. Every 10 s, old files are purged if the total exceeds 256 MiB. Their live data is rewritten to
+//! separate files, which are compacted in turn once they reach at least 32 MiB. Up to 12 purged files are recycled,
+//! since a file that does not grow syncs faster. The directory therefore uses up to 700 MB in addition to the channels'
+//! data, which is about twice `SnapshotIntervalSize` each. Nothing is compressed.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -52,12 +52,14 @@ use raft::eraftpb::Entry;
 use raft_engine::{Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
 use self::batch::{Batch, Changes, Channel};
+use self::error::{engine_error, guarded, io_error};
 use self::read::{read_channel, read_records, read_table};
 use self::snap_dir::{SnapDir, remove_folder};
 use crate::wal::retire;
 use crate::wal::{Checkpoint, LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
 
 mod batch;
+mod error;
 mod lost;
 mod marker;
 mod read;
@@ -71,26 +73,24 @@ const FOLDER: &str = ".raft-engine";
 const FILE_SIZE: ReadableSize = ReadableSize::mb(32);
 const PURGE_THRESHOLD: ReadableSize = ReadableSize::mb(256);
 const PURGE_INTERVAL: Duration = Duration::from_secs(10);
-/// Every so many of these intervals a log that has grown names a new marker.
+/// Number of purge intervals between marker renewals, while the log grows.
 const RENEWAL_INTERVALS: u64 = 6;
 const RECOVERY_THREADS: usize = 2;
-/// The system's number for an input/output error: a bad sector.
-const EIO: i32 = 5;
 
 /// The group of the table of channels.
 const TABLE: u64 = 1;
 const NEXT: &[u8] = b"next";
 const CHANNEL: &[u8] = b"channel/";
 const BOUNDS: &[u8] = b"bounds";
-/// Index of the newest checkpoint; 0: none counts.
+/// Name of the record that holds the index of the latest checkpoint, or 0 if there is no valid checkpoint.
 const CHECKPOINT: &[u8] = b"checkpoint";
 /// The only entry in the group of a checkpoint.
 const CHECKPOINT_INDEX: u64 = 1;
 
-/// On top of a batch, how much room a full disk must have again before it is written to.
+/// Free space required, in addition to the batch size, before retrying on a full disk.
 const ROOM_BYTES: usize = 4 << 20;
 
-/// Tells the engine what an entry is.
+/// Defines the entry type for the engine.
 struct Format;
 
 impl MessageExt for Format {
@@ -109,50 +109,49 @@ pub struct EngineLog {
     snaps: SnapDir,
     state: Arc<Mutex<State>>,
     needs_restart: Arc<OnceLock<String>>,
-    /// Ends the purging thread when it is dropped.
+    /// Stops the purge thread when dropped.
     purging: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
 }
 
-/// What is known of the engine's contents. Whoever writes holds it.
+/// In-memory index of the engine's contents. Writers hold its lock.
 #[derive(Default)]
 struct State {
     channels: BTreeMap<ChannelId, Channel>,
-    /// The next number to give away.
+    /// The next unused channel number.
     next: u64,
-    /// A batch whose memory is used again.
+    /// An empty batch whose allocation is reused.
     spare: LogBatch,
     /// The last write did not fit on the disk.
     is_disk_full: bool,
-    /// Why nothing may be written any more.
+    /// The fatal error that prevents further writes.
     broken: Option<LogError>,
     /// Batches written and synced since the log was opened.
     syncs: u64,
-    /// How many there were when the log named its newest marker.
+    /// Value of `syncs` when the marker was last renewed.
     renewed_at: u64,
 }
 
 impl EngineLog {
-    /// Opens the log in `wal_dir`, with checkpoint files in `snap_dir`; both are made if they are missing.
+    /// Opens the log in `wal_dir`, with checkpoint files in `snap_dir`. Creates both directories if needed.
     ///
     /// # Errors
-    /// Another process has it open, or the disk cannot be read or written. See [`BrokenLog`] for what then becomes of the
-    /// channels.
+    /// Fails if another process has the log open, or on an I/O error. See [`BrokenLog`] for the effect on channels.
     pub fn open(wal_dir: &Path, snap_dir: &Path) -> Result<Self, LogError> {
         let open = || Self::open_with(wal_dir, snap_dir, FILE_SIZE, PURGE_THRESHOLD);
-        let (log, damage) = match open() {
-            Err(damage) if damage.is_corrupt => {
-                lost::move_aside(&wal_dir.join(FOLDER), &damage)?;
-                (open()?, damage.reason)
+        let (log, corruption) = match open() {
+            Err(corruption @ LogError::Corrupt { .. }) => {
+                lost::move_aside(&wal_dir.join(FOLDER), &corruption)?;
+                (open()?, corruption.to_string())
             }
-            opened => (opened?, "the node ended while it began a new one".to_owned()),
+            opened => (opened?, "the node stopped while creating a new log".to_owned()),
         };
-        log.record_loss_of_all(&damage)?;
+        log.record_loss_of_all(&corruption)?;
         log.recognise(&log.folder)?;
         Ok(log)
     }
 
-    /// [`open`](Self::open) for a copy that was made to look at, of the log in `original`: what is found there is said of
-    /// the original.
+    /// Like [`open`](Self::open), for an inspection copy of the log in `original`. Copy detection applies to the
+    /// original.
     pub fn open_copy(wal_dir: &Path, snap_dir: &Path, original: &Path) -> Result<Self, LogError> {
         let log = Self::open_with(wal_dir, snap_dir, FILE_SIZE, PURGE_THRESHOLD)?;
         log.recognise(&original.join(FOLDER))?;
@@ -167,10 +166,10 @@ impl EngineLog {
     ) -> Result<Self, LogError> {
         let folder = wal_dir.join(FOLDER);
         for needed in [&folder, snap_dir] {
-            std::fs::create_dir_all(needed).map_err(|error| io_error(needed, &error))?;
+            std::fs::create_dir_all(needed).map_err(|error| io_error(needed, error))?;
         }
         let text = folder.to_str();
-        let text = text.ok_or_else(|| at(&folder, "the path is not UTF-8"))?;
+        let text = text.ok_or_else(|| LogError::failed(&folder, "the path is not UTF-8"))?;
         let config = Config {
             dir: text.to_owned(),
             recovery_mode: RecoveryMode::TolerateTailCorruption,
@@ -212,12 +211,12 @@ impl EngineLog {
             .count()
     }
 
-    /// How many batches were written and synced since it was opened.
+    /// Returns the number of batches written and synced since the log was opened.
     pub fn syncs(&self) -> u64 {
         self.state().syncs
     }
 
-    /// Set once nothing can be written any more and the disk takes writes again, to what has happened.
+    /// Returns a cell that is set to the failure reason once the log has failed and the disk accepts writes again.
     pub fn needs_restart(&self) -> Arc<OnceLock<String>> {
         Arc::clone(&self.needs_restart)
     }
@@ -226,7 +225,7 @@ impl EngineLog {
         lock(&self.state)
     }
 
-    /// The files of checkpoints are a copy, so a failure is no more than worth a warning.
+    /// Writes checkpoint files. They duplicate the log, so a failure is only a warning.
     fn publish(&self, writes: &[(ChannelId, LogWrite)]) {
         for (channel, write) in writes {
             let checkpoint = write.checkpoint.as_ref().filter(|_| write.retires.is_none());
@@ -234,7 +233,7 @@ impl EngineLog {
                 continue;
             };
             if let Err(error) = self.snaps.publish(channel, checkpoint) {
-                tracing::warn!(%channel, index = checkpoint.index, %error, "no file was made of a checkpoint");
+                tracing::warn!(%channel, index = checkpoint.index, %error, "cannot write the checkpoint file");
             }
         }
     }
@@ -245,15 +244,15 @@ impl EngineLog {
             return Ok(LogState::default());
         };
         let read = guarded(&self.folder, || Ok(read_channel(&self.engine, known)));
-        read.and_then(|read| read.map_err(|reason| at(&self.folder, reason)))
-            .or_else(|error| self.mark_lost(channel, &error.reason))
+        read.and_then(|read| read.map_err(|error| LogError::failed(&self.folder, error)))
+            .or_else(|error| self.mark_lost(channel, &error.to_string()))
     }
 
-    /// Makes what is missing of the folders that tools look at.
+    /// Recreates missing directories and files that tools inspect.
     fn heal_folders(&self, channel: &ChannelId, newest: Option<&Checkpoint>) {
         let made = std::fs::create_dir_all(self.wal_dir.join(channel.as_str()));
         if let Err(error) = made.and(self.snaps.heal(channel, newest)) {
-            tracing::warn!(%channel, %error, "the folders of the channel cannot be made");
+            tracing::warn!(%channel, %error, "cannot create the channel's directories");
         }
     }
 }
@@ -287,7 +286,7 @@ impl Wal for EngineLog {
         for (channel, write) in writes {
             batch
                 .add(channel, write)
-                .map_err(|reason| at(&self.folder, format!("log of channel {channel}: {reason}")))?;
+                .map_err(|error| LogError::failed(&self.folder, error))?;
         }
         let (mut batch, changes) = batch.finish();
         state.commit(&self.engine, &self.folder, &mut batch)?;
@@ -308,14 +307,14 @@ impl Wal for EngineLog {
             .filter(|known| !is_retired(known))
         {
             let mut batch =
-                batch::removal(channel, known).map_err(|error| engine_error(&self.folder, &error))?;
+                batch::removal(channel, known).map_err(|error| engine_error(&self.folder, error))?;
             state.commit(&self.engine, &self.folder, &mut batch)?;
             state.channels.remove(channel);
         }
         drop(state);
         let wal = self.wal_dir.join(channel.as_str());
         let removed = remove_folder(&wal).and_then(|()| self.snaps.remove(channel));
-        removed.map_err(|error| io_error(&wal, &error))
+        removed.map_err(|error| io_error(&wal, error))
     }
 }
 
@@ -331,7 +330,7 @@ impl Drop for EngineLog {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.purging.take() {
             drop(stop);
-            let _ = thread.join(); // its panics are caught within
+            let _ = thread.join(); // the thread catches its own panics
         }
     }
 }
@@ -346,13 +345,13 @@ impl State {
             check_room(folder, batch.approximate_size() + ROOM_BYTES)?;
         }
         let written = guarded(folder, || engine.write(batch, true));
-        self.is_disk_full = matches!(&written, Err(error) if error.is_disk_full);
+        self.is_disk_full = matches!(&written, Err(error) if error.is_disk_full());
         match written {
             Ok(_) => {
                 self.syncs += 1;
                 Ok(())
             }
-            Err(error) if error.is_disk_full => Err(error),
+            Err(error) if error.is_disk_full() => Err(error),
             Err(error) => Err(self.broken.insert(error).clone()),
         }
     }
@@ -363,8 +362,7 @@ impl State {
     }
 }
 
-/// Asks the disk, not the engine, whether it has room again: each write of the engine that does not fit leaves another
-/// file behind.
+/// Checks for free space with a probe file, because each engine write that fails on a full disk leaves an extra file.
 fn check_room(folder: &Path, bytes: usize) -> Result<(), LogError> {
     let path = folder.join("room.probe");
     let written = std::fs::File::create(&path).and_then(|mut file| {
@@ -375,11 +373,11 @@ fn check_room(folder: &Path, bytes: usize) -> Result<(), LogError> {
         file.sync_data()
     });
     let removed = std::fs::remove_file(&path);
-    written.and(removed).map_err(|error| io_error(folder, &error))
+    written.and(removed).map_err(|error| io_error(folder, error))
 }
 
-/// The log of a node whose log could not be opened: every call gives the reason, so that raft channels are quarantined
-/// with it and everything else goes on.
+/// Replaces a log that could not be opened. Every call returns the error, so Raft channels are quarantined while the
+/// rest of the node keeps running.
 #[derive(Clone, Debug)]
 pub struct BrokenLog(pub LogError);
 
@@ -402,11 +400,12 @@ impl Wal for BrokenLog {
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    // The state changes only after a write has succeeded, so it is whole whatever panicked.
+    // The state changes only after a successful write, so it stays consistent after a panic.
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Purges old files, renews the marker, and looks whether a failed disk takes writes again, every [`PURGE_INTERVAL`].
+/// Purges old files, renews the marker, and checks whether a failed disk accepts writes again, every
+/// [`PURGE_INTERVAL`].
 struct Maintenance {
     engine: Arc<Engine>,
     state: Arc<Mutex<State>>,
@@ -415,7 +414,7 @@ struct Maintenance {
 }
 
 impl Maintenance {
-    /// The thread ends when the sender is dropped.
+    /// Starts the maintenance thread, which exits when the sender is dropped.
     fn start(self) -> Result<(mpsc::Sender<()>, JoinHandle<()>), LogError> {
         let (stop, stopped) = mpsc::channel();
         let folder = self.folder.clone();
@@ -431,7 +430,7 @@ impl Maintenance {
                 }
             }
         });
-        Ok((stop, thread.map_err(|error| at(&folder, error))?))
+        Ok((stop, thread.map_err(|error| LogError::failed(&folder, error))?))
     }
 
     fn run_once(&self) {
@@ -443,120 +442,32 @@ impl Maintenance {
         }
     }
 
-    /// Has a log that has grown name a new marker.
+    /// Renews the marker if the log has grown.
     fn renew_marker(&self) {
         let is_due = |state: &State| state.broken.is_none() && state.renewed_at < state.syncs;
         if !is_due(&lock(&self.state)) {
             return;
         }
         if let Err(error) = marker::renew(&self.engine, &self.folder, &self.state) {
-            tracing::warn!(%error, "the marker of the raft log was not renewed"); // the one before stays good
+            tracing::warn!(%error, "cannot renew the marker file of the raft log"); // the previous marker stays valid
         }
     }
 
-    /// Lets go of files that nothing needs.
+    /// Purges obsolete files.
     fn purge(&self) {
         let Err(panicked) = catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files())) else {
-            return; // what it could not purge, it tries again
+            return; // failed purges are retried at the next interval
         };
         drop(panicked);
-        let error = at(&self.folder, "the engine panicked while it tidied up");
+        let error = LogError::failed(&self.folder, "the engine panicked while purging old files");
         lock(&self.state).broken.get_or_insert(error);
     }
 
-    /// Only now would a restart help: before, it would end here again.
+    /// Requests a restart once the disk accepts writes. An earlier restart would fail again.
     fn prepare_restart(&self, error: &LogError) {
         if rewrite::newest_files(&self.folder).is_ok() {
-            tracing::error!(%error, "the raft log failed, and its disk takes writes again: restart this node");
+            tracing::error!(%error, "the raft log failed, but the disk is writable again: restart this node");
             self.needs_restart.get_or_init(|| error.to_string());
         }
-    }
-}
-
-/// Calls the engine. It panics where a sync fails; after that nothing of it may be used.
-fn guarded<T>(folder: &Path, call: impl FnOnce() -> raft_engine::Result<T>) -> Result<T, LogError> {
-    match catch_unwind(AssertUnwindSafe(call)) {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(error)) => Err(engine_error(folder, &error)),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-            let text = text.unwrap_or("without a message");
-            Err(at(folder, panic_reason(text)))
-        }
-    }
-}
-
-/// The engine unwraps the result of a sync, and such a text is for programmers. Clients and operators read this one.
-fn panic_reason(text: &str) -> String {
-    let os_error = text
-        .split_once("message: \"")
-        .and_then(|(_, rest)| rest.split_once('"'));
-    match os_error {
-        Some((message, _)) => format!("the disk failed while the raft log was written: {message}"),
-        None => format!("the engine panicked: {text}"),
-    }
-}
-
-fn engine_error(folder: &Path, error: &raft_engine::Error) -> LogError {
-    let is_disk_full = match error {
-        raft_engine::Error::Io(error) => is_full(error),
-        // Told for a write that did not fit, and only then.
-        raft_engine::Error::TryAgain(_) => true,
-        _ => false,
-    };
-    let is_corrupt = match error {
-        raft_engine::Error::Io(error) => is_corruption(error),
-        raft_engine::Error::Corruption(_) | raft_engine::Error::Codec(_) => true,
-        _ => false,
-    };
-    let text = error.to_string();
-    let is_in_use = text.contains("another instance is using this directory");
-    let reason = if is_in_use {
-        format!("{}: another process has it open", folder.display())
-    } else {
-        format!("{}: {text}", folder.display())
-    };
-    LogError {
-        reason,
-        is_disk_full,
-        is_in_use,
-        is_corrupt,
-    }
-}
-
-/// Whether what is on the disk cannot be read, whoever tries. Missing rights and the like are for an operator to mend.
-fn is_corruption(error: &std::io::Error) -> bool {
-    use std::io::ErrorKind::{InvalidData, IsADirectory, UnexpectedEof};
-    matches!(error.kind(), InvalidData | IsADirectory | UnexpectedEof) || error.raw_os_error() == Some(EIO)
-}
-
-fn is_full(error: &std::io::Error) -> bool {
-    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
-    matches!(error.kind(), StorageFull | QuotaExceeded)
-}
-
-fn io_error(path: &Path, error: &std::io::Error) -> LogError {
-    LogError {
-        is_disk_full: is_full(error),
-        ..at(path, error)
-    }
-}
-
-/// Something that is wrong at a place.
-fn at(path: &Path, what: impl std::fmt::Display) -> LogError {
-    LogError {
-        reason: format!("{}: {what}", path.display()),
-        is_disk_full: false,
-        is_in_use: false,
-        is_corrupt: false,
-    }
-}
-
-/// Damage at a place.
-fn damage(path: &Path, what: impl std::fmt::Display) -> LogError {
-    LogError {
-        is_corrupt: true,
-        ..at(path, what)
     }
 }

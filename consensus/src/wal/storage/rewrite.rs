@@ -1,8 +1,8 @@
 //! Recovery after a failed sync.
 //!
-//! The engine panics if a sync fails, and must not be used after that. Network file systems and thin volumes may report
-//! a full disk only then. The page cache keeps the data that the disk did not take, and later syncs do not fail for it.
-//! So these files are written again at a restart, or the next crash would lose the data.
+//! The engine panics if a sync fails, and must not be used afterwards. Network file systems and thin volumes may report
+//! a full disk only at sync time. The unwritten data stays in the page cache, and later syncs report no error for it.
+//! The files are therefore rewritten at a restart; otherwise the next crash would lose the data.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -18,7 +18,7 @@ pub(super) fn newest_files(folder: &Path) -> io::Result<()> {
             let copy = folder.join("newest.unfinished");
             let copied = copy_durably(&file, &copy).and_then(|()| fs::rename(&copy, &file));
             if copied.is_err() {
-                let _ = fs::remove_file(&copy); // its room may be all there is
+                let _ = fs::remove_file(&copy); // free the space, since the disk may be full
                 return copied;
             }
         }
@@ -37,7 +37,7 @@ fn newest(folder: &Path, kind: &str) -> io::Result<Option<PathBuf>> {
     Ok(newest)
 }
 
-/// Not by `fs::copy`, which may share blocks between both files.
+/// Avoids `fs::copy`, which may share disk blocks between the two files.
 fn copy_durably(from: &Path, to: &Path) -> io::Result<()> {
     let bytes = fs::read(from)?;
     let mut file = File::create(to)?;

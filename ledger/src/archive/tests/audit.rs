@@ -31,7 +31,7 @@ impl Pruned {
         }
     }
 
-    /// As a version without record and marker leaves it.
+    /// The state left by a version that wrote no record or marker.
     fn without_record() -> Self {
         let pruned = Self::new();
         pruned.chain_folder().remove_file("archive.v1").unwrap();
@@ -130,7 +130,10 @@ fn empty_or_other_archive_is_refused_and_left_untouched() {
     let first = pruned.first();
     for wrong in [&empty, &of_other_node] {
         let error = archive_and_prune(&mut pruned.store, &archive_on(wrong), usize::MAX).unwrap_err();
-        assert!(error.to_string().contains("is empty or another one"), "{error}");
+        assert!(
+            error.to_string().contains("is empty or is a different archive"),
+            "{error}"
+        );
     }
     assert!(empty.root().list().unwrap().is_empty());
     assert_eq!(pruned.first(), first);
@@ -264,6 +267,51 @@ fn adoption_reports_a_gap_and_finds_the_objects_before_it() {
 }
 
 #[test]
+fn adoption_finds_the_objects_between_two_gaps() {
+    let pruned = Pruned::without_record();
+    for segment in [2, 5] {
+        pruned.delete(&pruned.prefix(segment), ".json");
+    }
+    let (archive, gaps) = (pruned.attached(), pruned.ranges(&[2, 5]));
+    assert_eq!(archive.missing(pruned.first()), gaps);
+    assert_eq!(pruned.unreadable(&archive), gaps);
+    for lost in archive.lost(pruned.first()) {
+        pruned.restore(&archive, lost, &pruned.blocks).unwrap();
+    }
+    assert_eq!(pruned.attached().audit(pruned.first()), Ok(()));
+}
+
+#[test]
+fn adoption_ignores_objects_of_another_chain_between_gaps() {
+    let pruned = Pruned::without_record();
+    for segment in 2..=5 {
+        pruned.delete(&pruned.prefix(segment), ".json");
+    }
+    let mut other = store_with(&SimDisk::new(5), &chain(40, &[], 2));
+    archive_and_prune(&mut other, &archive_on(&pruned.stored), 0).unwrap();
+    for segment in [2, 5] {
+        pruned.delete(&pruned.prefix(segment), ".json");
+    }
+    assert_eq!(
+        pruned.attached().missing(pruned.first()),
+        pruned.ranges(&[2, 3, 4, 5])
+    );
+}
+
+#[test]
+fn segment_archived_after_failed_prune_is_not_a_gap() {
+    let mut pruned = Pruned::new();
+    let segment = pruned.store.reader().segments()[0];
+    pruned
+        .attached()
+        .give_up(&pruned.store.reader(), segment)
+        .unwrap();
+    archive_and_prune(&mut pruned.store, &archive_on(&pruned.stored), usize::MAX).unwrap();
+    pruned.delete(&format!("{:020}-", segment.first.0), ".blocks");
+    assert_eq!(pruned.attached().lost(pruned.first()), [segment]);
+}
+
+#[test]
 fn blocks_pruned_without_an_archive_are_not_expected_in_it() {
     let mut store = store_with(&SimDisk::new(1), &chain(30, &[], 1));
     let (reader, segment) = (store.reader(), store.reader().segments()[0]);
@@ -298,7 +346,7 @@ fn corrupt_record_stops_pruning_but_not_reads() {
 }
 
 #[test]
-fn record_has_this_format() {
+fn record_format_is_stable() {
     let text = r#"{"archive":{"marker":"archive-0000000000000007.id","location":"s3://b/p"},"gaps":[{"start":0,"end":5}],"failed":[5],"hashes":{"9":"0102030405060708"}}"#;
     let record: Record = serde_json::from_str(text).unwrap();
     assert_eq!(record.required(BlockNumber(9)).to_string(), "blocks 5 to 8");

@@ -28,7 +28,7 @@ fn filled(disk: &SimDisk, index: &Arc<MemoryIndex>, blocks: &[SealedBlock]) -> B
 }
 
 /// The same block with the longer signatures of another orderer.
-fn of_another(block: &SealedBlock) -> SealedBlock {
+fn with_other_signatures(block: &SealedBlock) -> SealedBlock {
     let mut copy = block.decode().unwrap();
     copy.metadata.get_or_insert_default().metadata = vec![vec![9; 77].into()];
     let copy = SealedBlock::seal(&copy).unwrap();
@@ -36,7 +36,7 @@ fn of_another(block: &SealedBlock) -> SealedBlock {
     copy
 }
 
-/// Repairs the file of block `number`; the gaps that were found.
+/// Repairs the file of block `number`, and returns the gaps that were found.
 fn repair(
     store: &mut BlockStore,
     number: u64,
@@ -47,14 +47,14 @@ fn repair(
     while let Some(gap) = repair.next_gap()? {
         gaps.push((gap.first.0, gap.end.0));
         for missing in gap.first.0..gap.end.0 {
-            repair.fill(&of_another(&blocks[usize::try_from(missing).unwrap()]))?;
+            repair.fill(&with_other_signatures(&blocks[usize::try_from(missing).unwrap()]))?;
         }
     }
     store.finish_repair(repair)?;
     Ok(gaps)
 }
 
-/// The numbers of the blocks that are there as they were written; the others must be another orderer's copies.
+/// Returns the numbers of the unchanged blocks. All other blocks must be another orderer's copies.
 fn originals(store: &BlockStore, blocks: &[SealedBlock]) -> Vec<u64> {
     let read: Vec<_> = store.reader().iter(BlockNumber(0)).map(Result::unwrap).collect();
     assert_eq!(read.len(), blocks.len());
@@ -63,14 +63,14 @@ fn originals(store: &BlockStore, blocks: &[SealedBlock]) -> Vec<u64> {
         if read == written {
             same.push(written.number().0);
         } else {
-            assert_eq!(*read, of_another(written));
+            assert_eq!(*read, with_other_signatures(written));
         }
     }
     same
 }
 
-/// The file with block `number`, and where its record begins.
-fn place(store: &BlockStore, number: u64) -> (PathBuf, u64) {
+/// Returns the file that contains block `number`, and the offset of the block's record.
+fn record_location(store: &BlockStore, number: u64) -> (PathBuf, u64) {
     let number = BlockNumber(number);
     let start = store.shared.locator.find(number);
     let (_, start, _) = store.shared.locate(start, number).unwrap();
@@ -91,7 +91,7 @@ fn any_damaged_block_is_replaced_by_the_longer_one_of_another_and_the_rest_stays
         for at in [3, 40] {
             let (disk, index) = (SimDisk::new(1), Arc::default());
             let mut store = filled(&disk, &index, &blocks);
-            let (file, offset) = place(&store, number);
+            let (file, offset) = record_location(&store, number);
             disk.flip_bit(&file, offset + at, 2).unwrap();
             let error = store.reader().check(BlockNumber(number)).unwrap_err();
             assert_eq!(error.block(), Some(BlockNumber(number)));
@@ -100,7 +100,7 @@ fn any_damaged_block_is_replaced_by_the_longer_one_of_another_and_the_rest_stays
                 [(number, number + 1)]
             );
             if number < 19 {
-                // The newest one is in memory.
+                // The newest block is cached in memory.
                 assert_eq!(originals(&store, &blocks), without(&[number], 20));
             }
             drop(store);
@@ -118,14 +118,14 @@ fn any_damaged_block_is_replaced_by_the_longer_one_of_another_and_the_rest_stays
 }
 
 #[test]
-fn several_damaged_blocks_a_cut_file_and_a_missing_one_are_replaced() {
+fn corrupt_blocks_truncated_and_missing_files_are_repaired() {
     let blocks = chain(60);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     let store = filled(&disk, &index, &blocks);
     let files = segment::list(&*disk.root()).unwrap().segments;
-    let (file, offset) = place(&store, 0);
+    let (file, offset) = record_location(&store, 0);
     disk.flip_bit(&file, offset + 50, 0).unwrap();
-    let (file, offset) = place(&store, 1);
+    let (file, offset) = record_location(&store, 1);
     disk.flip_bit(&file, offset + 1, 0).unwrap();
     drop(store);
     let cut = disk.root().open(&segment::file_name(files[3])).unwrap();
@@ -157,7 +157,7 @@ fn several_damaged_blocks_a_cut_file_and_a_missing_one_are_replaced() {
 }
 
 #[test]
-fn a_folder_in_the_place_of_a_file_counts_as_its_loss() {
+fn folder_at_segment_path_counts_as_missing_file() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
@@ -173,7 +173,7 @@ fn a_folder_in_the_place_of_a_file_counts_as_its_loss() {
 }
 
 #[test]
-fn the_file_of_another_member_that_holds_more_blocks_is_as_good() {
+fn longer_segment_file_from_another_member_is_accepted() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
@@ -181,7 +181,7 @@ fn the_file_of_another_member_that_holds_more_blocks_is_as_good() {
     let file = disk.root().open(&segment::file_name(files[0])).unwrap();
     let mut offset = 0;
     for block in &blocks {
-        let block = of_another(block);
+        let block = with_other_signatures(block);
         let head = Head::of(block.number(), Height(block.number().0), block.bytes()).unwrap();
         file.write_at(offset, &[&head.encode(), block.bytes()]).unwrap();
         offset += head.record_bytes();
@@ -195,7 +195,7 @@ fn the_file_of_another_member_that_holds_more_blocks_is_as_good() {
 }
 
 #[test]
-fn a_missing_first_file_is_made_again() {
+fn missing_first_file_is_recreated() {
     let blocks = chain(20);
     let (disk, index) = (SimDisk::new(1), Arc::<MemoryIndex>::default());
     drop(filled(&disk, &index, &blocks));
@@ -207,11 +207,11 @@ fn a_missing_first_file_is_made_again() {
 }
 
 #[test]
-fn the_channel_goes_on_while_a_block_of_its_newest_file_is_replaced() {
+fn appends_continue_during_repair_of_active_file() {
     let blocks = chain(12);
     let (disk, index) = (SimDisk::new(1), Arc::default());
     let mut store = filled(&disk, &index, &blocks[..6]);
-    let (file, offset) = place(&store, 4);
+    let (file, offset) = record_location(&store, 4);
     disk.flip_bit(&file, offset + 40, 2).unwrap();
     let mut repair = store.begin_repair(BlockNumber(4)).unwrap();
     store.append(&blocks[6]).unwrap();
@@ -221,7 +221,7 @@ fn the_channel_goes_on_while_a_block_of_its_newest_file_is_replaced() {
         repair.fill(&blocks[5]),
         Err(RepairError::NotNext { .. })
     ));
-    repair.fill(&of_another(&blocks[4])).unwrap();
+    repair.fill(&with_other_signatures(&blocks[4])).unwrap();
     assert_eq!(repair.next_gap().unwrap(), None);
     store.append(&blocks[7]).unwrap();
     store.finish_repair(repair).unwrap();
@@ -235,7 +235,7 @@ fn the_channel_goes_on_while_a_block_of_its_newest_file_is_replaced() {
 }
 
 #[test]
-fn a_damaged_block_with_a_second_copy_is_read_from_that_and_still_told_of() {
+fn damaged_block_is_read_from_spare_and_reported() {
     let blocks = chain(12);
     let (disk, index) = (SimDisk::new(1), Arc::default());
     let store = filled(&disk, &index, &blocks);
@@ -243,22 +243,22 @@ fn a_damaged_block_with_a_second_copy_is_read_from_that_and_still_told_of() {
         store.keep_copy(&blocks[copied]).unwrap();
         assert_eq!(store.copied(), Some(BlockNumber(copied as u64)));
     }
-    let (file, offset) = place(&store, 3);
+    let (file, offset) = record_location(&store, 3);
     disk.flip_bit(&file, offset + 40, 2).unwrap();
-    let told = Arc::new(std::sync::Mutex::new(Vec::new()));
-    let seen = Arc::clone(&told);
+    let reported = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let seen = Arc::clone(&reported);
     store
         .reader()
         .on_damage(Box::new(move |block| seen.lock().unwrap().push(block.number.0)));
     assert_eq!(originals(&store, &blocks), without(&[], 12));
-    assert_eq!(*told.lock().unwrap(), [3]);
+    assert_eq!(*reported.lock().unwrap(), [3]);
     assert_eq!(store.reader().copy(BlockNumber(3)), Some(blocks[3].clone()));
     assert!(store.reader().check(BlockNumber(3)).is_err());
     assert_eq!(store.reader().copy(BlockNumber(5)), None);
 }
 
 #[test]
-fn a_complete_file_is_durable_before_the_channel_waits_for_it() {
+fn repaired_file_is_synced_before_finishing() {
     for seed in 0..20 {
         let (disk, index) = (SimDisk::new(seed), Arc::default());
         let mut store = filled(&disk, &index, &chain(5));
@@ -276,7 +276,7 @@ fn a_complete_file_is_durable_before_the_channel_waits_for_it() {
 }
 
 #[test]
-fn a_repair_that_lacks_blocks_replaces_nothing() {
+fn incomplete_repair_replaces_nothing() {
     let blocks = chain(5);
     let (disk, index) = (SimDisk::new(1), Arc::default());
     let mut store = filled(&disk, &index, &blocks);
@@ -285,7 +285,7 @@ fn a_repair_that_lacks_blocks_replaces_nothing() {
         store.begin_repair(BlockNumber(5)),
         Err(RepairError::NoSuchBlock(_))
     ));
-    let (file, offset) = place(&store, 2);
+    let (file, offset) = record_location(&store, 2);
     disk.flip_bit(&file, offset + 40, 2).unwrap();
     assert!(repair.next_gap().unwrap().is_some());
     assert!(store.finish_repair(repair).is_err());
@@ -294,14 +294,14 @@ fn a_repair_that_lacks_blocks_replaces_nothing() {
 }
 
 #[test]
-fn a_crash_at_any_step_leaves_the_damage_or_the_repair_and_nothing_else_is_lost() {
+fn crash_during_repair_loses_no_other_block() {
     let (mut repaired, mut damaged) = (0, 0);
     let blocks = chain(20);
     for seed in 0..400 {
         let (disk, index) = (SimDisk::new(seed), Arc::default());
         let mut store = filled(&disk, &index, &blocks);
         let number = seed % 19;
-        let (file, offset) = place(&store, number);
+        let (file, offset) = record_location(&store, number);
         disk.flip_bit(&file, offset + 40, 2).unwrap();
         disk.stop_after(seed / 19);
         let finished = repair(&mut store, number, &blocks).is_ok();

@@ -9,28 +9,30 @@ use axum::http::{HeaderMap, Request};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 
-const BODY_TIME_MAX: Duration = Duration::from_secs(10);
+use crate::cause::{BoxedError, Cause, cause};
 
-/// A body that is too large is read up to this much more, so that its sender gets to read the refusal: above any real
-/// join block.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Number of excess bytes to drain from an oversized body so that the client can read the error response. Larger than
+/// any real join block.
 const DISCARDED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Most parts that are read.
+/// Maximum number of parts to read.
 const PARTS_MAX: usize = 8;
 
-/// Why a body was refused. Each is HTTP 400.
+/// Reason for rejecting a request body. All variants map to HTTP 400.
 #[derive(Debug, thiserror::Error)]
 pub enum FormError {
     /// Not `multipart/form-data`.
     #[error("unsupported Content-Type: [{0}]")]
     ContentType(String),
-    /// Larger than `ChannelParticipation.MaxRequestBodySize`. The text is the reference's, which names no limit.
+    /// Larger than `ChannelParticipation.MaxRequestBodySize`. The message matches Fabric's, which omits the limit.
     #[error("cannot read form from request body: http: request body too large")]
     TooLarge { bytes_max: usize },
-    /// Too slow, or broken.
+    /// The body timed out or is malformed.
     #[error("cannot read form from request body: {0}")]
-    Unreadable(String),
-    /// The part is absent, or no file.
+    Unreadable(#[source] Cause),
+    /// The part is missing or is not a file.
     #[error("form does not contains part key: {0}")]
     NoPart(&'static str),
     /// The form has other parts too.
@@ -45,13 +47,11 @@ pub(super) async fn file_part(
     body_bytes_max: usize,
 ) -> Result<Bytes, FormError> {
     let (head, body) = request.into_parts();
-    // Before any check: a client that is answered while it sends may not read the reason.
+    // Read the body first: a client that is still sending might miss the error response.
     let content = read(body, body_bytes_max).await;
     check_content_type(&head.headers)?;
     let whole = Request::from_parts(head, Body::from(content?));
-    let form = Multipart::from_request(whole, &())
-        .await
-        .map_err(|error| unreadable(&error))?;
+    let form = Multipart::from_request(whole, &()).await.map_err(unreadable)?;
     only_file(form, key).await
 }
 
@@ -71,20 +71,20 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), FormError> {
     }
 }
 
-/// Reads the whole body, within its limits of size and time.
+/// Reads the whole body, enforcing the size limit and the timeout.
 async fn read(body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
-    match tokio::time::timeout(BODY_TIME_MAX, collect(body, body_bytes_max)).await {
+    match tokio::time::timeout(BODY_TIMEOUT, collect(body, body_bytes_max)).await {
         Ok(collected) => collected,
-        Err(_) => Err(FormError::Unreadable("i/o timeout".to_owned())),
+        Err(_) => Err(unreadable("i/o timeout")),
     }
 }
 
-/// Keeps what is allowed; of the rest, [`DISCARDED_BYTES_MAX`] are read and dropped.
+/// Buffers up to `body_bytes_max` bytes, then discards up to [`DISCARDED_BYTES_MAX`] more.
 async fn collect(mut body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
     let mut kept = BytesMut::new();
     let mut bytes: usize = 0;
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|error| unreadable(&error))?.into_data() else {
+        let Ok(data) = frame.map_err(unreadable)?.into_data() else {
             continue; // trailers
         };
         bytes = bytes.saturating_add(data.len());
@@ -105,14 +105,14 @@ async fn collect(mut body: Body, body_bytes_max: usize) -> Result<Bytes, FormErr
 async fn only_file(mut form: Multipart, key: &'static str) -> Result<Bytes, FormError> {
     let mut wanted = None;
     let mut parts: usize = 0;
-    while let Some(part) = form.next_field().await.map_err(|error| unreadable(&error))? {
+    while let Some(part) = form.next_field().await.map_err(unreadable)? {
         parts += 1;
         if parts > PARTS_MAX {
             return Err(FormError::TooManyParts);
         }
         let is_file = part.file_name().is_some_and(|name| !name.is_empty());
         if is_file && part.name() == Some(key) {
-            wanted = Some(part.bytes().await.map_err(|error| unreadable(&error))?);
+            wanted = Some(part.bytes().await.map_err(unreadable)?);
         }
     }
     match wanted {
@@ -122,6 +122,6 @@ async fn only_file(mut form: Multipart, key: &'static str) -> Result<Bytes, Form
     }
 }
 
-fn unreadable(error: &(dyn std::error::Error + 'static)) -> FormError {
-    FormError::Unreadable(error.to_string())
+fn unreadable(error: impl Into<BoxedError>) -> FormError {
+    FormError::Unreadable(cause(error))
 }

@@ -1,4 +1,4 @@
-//! The route by which `ordain config rotate` learns of a node's new keys, and has it use them.
+//! The route that `ordain config rotate` uses to read a node's new keys and activate them.
 
 use std::sync::Arc;
 
@@ -12,24 +12,25 @@ use http_server::http1::with_request_id;
 use sdk::participation::keys::{KEYS_PATH, KeyStatus, TlsCertificates};
 
 use super::reply;
+use crate::cause::Cause;
 
-/// Far more than two certificates need.
+/// Maximum request body size, which is far more than two certificates need.
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// The keys of this node. Both calls read files.
 pub trait NodeKeys: Send + Sync + 'static {
     fn status(&self) -> Result<KeyStatus, KeyError>;
 
-    /// Uses the TLS keys in the files from now on, if they are those of `expected`. On an error the old ones stay in use.
+    /// Switches to the TLS keys on disk if they match `expected`. On error, the old keys stay in use.
     fn switch_tls(&self, expected: &TlsCertificates) -> Result<(), KeyError>;
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// A file cannot be read, or a certificate and its key do not belong together.
-    #[error("the node cannot use its files: {0}")]
-    Files(String),
-    #[error("the node's files have other TLS keys than those in the request")]
+    /// A file cannot be read, or a certificate does not match its key.
+    #[error("the node cannot load its key files: {0}")]
+    Files(#[source] Cause),
+    #[error("the node's TLS key files do not match the keys in the request")]
     OtherKeys,
     #[error("the node is stopping")]
     Stopping,
@@ -53,10 +54,18 @@ async fn serve(State(keys): State<Arc<dyn NodeKeys>>, request: Request) -> Respo
     }
 }
 
-async fn certificates(request: Request) -> Result<TlsCertificates, String> {
-    let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
-    let body = body.map_err(|error| format!("cannot read it (at most {BODY_BYTES_MAX} bytes): {error}"))?;
-    serde_json::from_slice(&body).map_err(|error| error.to_string())
+/// Why the body of a request is invalid.
+#[derive(Debug, thiserror::Error)]
+enum BodyError {
+    #[error("read failed (at most {BODY_BYTES_MAX} bytes are allowed): {0}")]
+    Read(#[from] axum::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
+async fn certificates(request: Request) -> Result<TlsCertificates, BodyError> {
+    let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await?;
+    Ok(serde_json::from_slice(&body)?)
 }
 
 async fn answer(work: impl FnOnce() -> Result<Response<Body>, KeyError> + Send + 'static) -> Response<Body> {
@@ -76,8 +85,10 @@ mod tests {
 
     #[tokio::test]
     async fn oversized_body_is_refused_with_the_limit() {
-        let request = Request::new(Body::from(" ".repeat(BODY_BYTES_MAX + 1)));
-        let reason = certificates(request).await.err().unwrap();
-        assert!(reason.contains("at most 65536 bytes"), "{reason}");
+        for more in [0, 1] {
+            let request = Request::new(Body::from(" ".repeat(BODY_BYTES_MAX + more)));
+            let reason = certificates(request).await.err().unwrap().to_string();
+            assert_eq!(reason.contains("at most 65536 bytes"), more == 1, "{reason}");
+        }
     }
 }

@@ -12,6 +12,7 @@ use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use sdk::participation::recent::TrustedBlock;
 
 use super::registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar, Relation, Status};
+use crate::cause::{BoxedError, cause};
 use crate::cluster::NEXT;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::FollowerState;
@@ -21,7 +22,7 @@ use crate::multichannel::membership::ConfiguredRole;
 use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest, Pruning};
 use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 
-/// Answers the admin API from the Manager.
+/// Implements the admin API on top of the Manager.
 #[derive(Clone)]
 pub struct Participation(pub Arc<Manager>);
 
@@ -97,9 +98,7 @@ impl Registrar for Participation {
             let channel = found?;
             let retention = channel.view().map(|view| Arc::clone(view.retention()));
             let read = tokio::task::spawn_blocking(move || fetch(&channel, choice));
-            let read = read
-                .await
-                .map_err(|error| FetchError::Failed(error.to_string()))?;
+            let read = read.await.map_err(failed)?;
             match (read, retention) {
                 (Err(pruned @ FetchError::Pruned { block, .. }), Some(retention)) => {
                     retention.serve(block, 1).await.pop().ok_or(pruned)
@@ -148,7 +147,7 @@ fn following(state: FollowerState, channel: &ChainSupport) -> (Relation, Status)
     }
 }
 
-/// The cluster as this member knows it; none for types without members.
+/// Returns this member's view of the cluster, or `None` for consensus types without members.
 fn consensus(channel: &ChainSupport, role: &ChannelRole) -> Option<ConsensusInfo> {
     let ChannelRole::Chain {
         chain,
@@ -158,7 +157,7 @@ fn consensus(channel: &ChainSupport, role: &ChannelRole) -> Option<ConsensusInfo
         return None;
     };
     let cluster = chain.status().cluster?;
-    // What it knew when it ended is outdated.
+    // The status of a stopped chain is stale.
     (channel.health() == Health::Running).then(|| ConsensusInfo {
         kind: consensus_type.clone(),
         addresses: addresses(channel, &cluster),
@@ -166,14 +165,14 @@ fn consensus(channel: &ChainSupport, role: &ChannelRole) -> Option<ConsensusInfo
     })
 }
 
-/// Addresses of the members by the config in force; empty while the chain has not applied that config.
+/// Returns the member addresses from the current config; empty until the chain has applied that config.
 fn addresses(channel: &ChainSupport, cluster: &ClusterStatus) -> Vec<String> {
     let members = channel.members();
     let members = members.filter(|members| members.len() == cluster.members.len());
     members.iter().flatten().map(Member::address).collect()
 }
 
-/// Why a channel is not simply active, or what is wrong with the blocks of an active one, for operators.
+/// Explains to operators why a channel is not active, or which problem an active channel has.
 fn reason(channel: &ChainSupport, role: &ChannelRole) -> Option<String> {
     match (channel.health(), role) {
         (Health::Quarantined(reason) | Health::HalfRemoved(reason), _) => Some(reason),
@@ -191,7 +190,7 @@ fn reason(channel: &ChainSupport, role: &ChannelRole) -> Option<String> {
     }
 }
 
-/// The first block that cannot be read, and what to do.
+/// Describes the first unreadable block and the suggested fix.
 fn damaged(channel: &ChainSupport) -> Option<String> {
     let damage = channel.view()?.damage();
     let report = damage.report()?;
@@ -199,7 +198,7 @@ fn damaged(channel: &ChainSupport) -> Option<String> {
     Some(report + &advice.unwrap_or_default())
 }
 
-/// Why a follower gets no blocks, with a hint if a wrong key is the cause.
+/// Appends a hint to a follower's error if a key mismatch is the cause.
 fn with_key_hint(trouble: String, channel: &ChainSupport) -> String {
     match channel.key_mismatch_hint() {
         Some(hint) => format!("{trouble}; {hint}"),
@@ -207,7 +206,7 @@ fn with_key_hint(trouble: String, channel: &ChainSupport) -> String {
     }
 }
 
-/// The answer to a join: a follower that has just begun is always onboarding.
+/// Builds the join response. A newly started follower is always reported as onboarding.
 fn joined(joined: &JoinedChannel) -> ChannelInfo {
     let info = info(&joined.channel);
     if !joined.follows_first {
@@ -228,13 +227,12 @@ fn joined(joined: &JoinedChannel) -> ChannelInfo {
 }
 
 fn fetch(channel: &ChainSupport, choice: BlockChoice) -> Result<SealedBlock, FetchError> {
-    let failed = |error: &dyn std::fmt::Display| FetchError::Failed(error.to_string());
-    // Tools take this as the sign that the node is no longer a member (`docs/spec/dropin.md` §3).
+    // Tools interpret this error to mean that the node is no longer a member (`docs/spec/dropin.md` §3).
     if let ChannelRole::Follower { reason: None, .. } = &*channel.role() {
         return Err(FetchError::Follower);
     }
     let Some(view) = channel.view() else {
-        return Err(failed(&format!("channel is {}", channel.health())));
+        return Err(failed(format!("channel is {}", channel.health())));
     };
     let reader = view.reader();
     let tip = reader.height().tip().unwrap_or(BlockNumber::GENESIS);
@@ -242,21 +240,21 @@ fn fetch(channel: &ChainSupport, choice: BlockChoice) -> Result<SealedBlock, Fet
         BlockChoice::Newest => tip,
         BlockChoice::Oldest => BlockNumber::GENESIS,
         BlockChoice::Number(number) => number,
-        BlockChoice::Config => last_config(channel).map_err(|error| failed(&error))?,
+        BlockChoice::Config => {
+            let tip = reader
+                .tip()
+                .map_err(failed)?
+                .ok_or_else(|| failed("ledger is empty"))?;
+            protos::block::last_config(&tip.decode().map_err(failed)?).map_err(failed)?
+        }
     };
     match reader.get(number) {
         Ok(block) => block.ok_or(FetchError::NoBlock(number)),
         Err(ReadError::Pruned { block, first }) => Err(FetchError::Pruned { block, first }),
-        Err(error) => Err(failed(&error)),
+        Err(error) => Err(failed(error)),
     }
 }
 
-fn last_config(channel: &ChainSupport) -> Result<BlockNumber, String> {
-    let reader = channel.view().ok_or("channel cannot be read")?.reader();
-    let tip = reader
-        .tip()
-        .map_err(|error| error.to_string())?
-        .ok_or("ledger is empty")?;
-    let tip = tip.decode().map_err(|error| error.to_string())?;
-    protos::block::last_config(&tip).map_err(|error| error.to_string())
+fn failed(error: impl Into<BoxedError>) -> FetchError {
+    FetchError::Failed(cause(error))
 }

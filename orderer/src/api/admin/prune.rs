@@ -1,4 +1,4 @@
-//! The old blocks of a channel as a resource: DELETE prunes them, and GET tells what that would do. Not in the reference.
+//! The old-blocks resource of a channel: DELETE prunes them, and GET is a dry run. Not available in Fabric.
 
 use std::time::Duration;
 
@@ -22,8 +22,12 @@ struct ReportJson<'a> {
     unfinished: bool,
 }
 
-/// Anything unknown is refused: a mistyped parameter must not prune by the settings.
-pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneRequest, String> {
+#[derive(Debug, thiserror::Error)]
+#[error("invalid parameter '{0}': expected olderThanSeconds=NUMBER or lastCopy=true")]
+pub(super) struct InvalidParameter(String);
+
+/// Rejects unknown parameters, so that a typo cannot trigger pruning with the configured defaults.
+pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneRequest, InvalidParameter> {
     let mut request = PruneRequest {
         is_dry_run: method != Method::DELETE,
         ..PruneRequest::default()
@@ -33,9 +37,7 @@ pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneReque
         .split('&')
         .filter(|text| !text.is_empty())
     {
-        let wrong = || {
-            format!("invalid parameter '{parameter}': olderThanSeconds=NUMBER and lastCopy=true are known")
-        };
+        let wrong = || InvalidParameter(parameter.to_owned());
         match parameter.split_once('=').ok_or_else(wrong)? {
             ("olderThanSeconds", seconds) => {
                 let seconds = seconds.parse().map_err(|_| wrong())?;
@@ -78,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_delete_prunes_and_no_parameter_is_guessed() {
+    fn only_delete_prunes_and_unknown_parameters_are_rejected() {
         let asked = request(&Method::DELETE, Some("olderThanSeconds=60&lastCopy=true")).unwrap();
         let expected = PruneRequest {
             window: Some(Window::Time(Duration::from_mins(1))),

@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::cause::cause;
 use crate::config::Listen;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest};
@@ -29,7 +30,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 const BODY_BYTES_MAX: usize = 4_096;
 const UPDATE: &[u8] = b"an update";
 
-/// Channels as the test says.
+/// A registrar whose channels and errors are set by the test.
 #[derive(Default)]
 struct Fake {
     channels: Mutex<Vec<ChannelInfo>>,
@@ -120,7 +121,7 @@ impl Registrar for Fake {
         let before = channels.len();
         channels.retain(|info| info.name != *channel);
         let removed = match (before > channels.len(), channel.as_str()) {
-            (true, "stuck") => Err(RemoveError::Failed("disk".to_owned())),
+            (true, "stuck") => Err(RemoveError::Failed(cause("disk"))),
             (true, "going") => Err(RemoveError::Pending),
             (true, _) => Ok(()),
             (false, _) => Err(RemoveError::NoChannel),
@@ -140,7 +141,7 @@ impl Registrar for Fake {
     }
 }
 
-/// A reply in pieces.
+/// A parsed HTTP response.
 struct Reply {
     status: u16,
     head: String,
@@ -179,7 +180,44 @@ async fn start(fake: Fake) -> (SocketAddr, Arc<Fake>) {
     (addr, registrar)
 }
 
-/// Sends `head` (request line and headers, lines ended by `\n`) and `body` on a connection of its own.
+struct NoKeys;
+
+impl super::keys::NodeKeys for NoKeys {
+    fn status(&self) -> Result<sdk::participation::keys::KeyStatus, super::keys::KeyError> {
+        Err(super::keys::KeyError::Stopping)
+    }
+
+    fn switch_tls(&self, _: &sdk::participation::keys::TlsCertificates) -> Result<(), super::keys::KeyError> {
+        Err(super::keys::KeyError::Stopping)
+    }
+}
+
+#[tokio::test]
+async fn reference_lists_every_route_and_method() {
+    let routes =
+        router(Arc::new(Fake::default()), BODY_BYTES_MAX).merge(super::keys::router(Arc::new(NoKeys)));
+    // Only the debug output of a router lists its paths.
+    let debug = format!("{routes:?}");
+    let plain = Acceptor::for_http(None, LIMIT).expect("plain");
+    let incoming = Incoming::new(loopback().await, plain).expect("a listener");
+    let addr = incoming.local_addr();
+    tokio::spawn(serve(incoming, routes, CancellationToken::new()));
+
+    let mut served = std::collections::BTreeSet::new();
+    let is_resource = |text: &&str| text.starts_with("/participation/v1/") && !text.ends_with('/');
+    for path in debug.split('"').filter(is_resource) {
+        let head = format!("PATCH {} HTTP/1.1", path.replace(['{', '}'], ""));
+        let reply = send(addr, &head, b"").await;
+        let methods = reply.header("allow").expect("the allowed methods").split(", ");
+        served.extend(methods.map(|method| format!("| `{method}` | `{path}`")));
+    }
+    let page = include_str!("../../../../docs/reference/admin-api.md");
+    let rows = page.lines().filter(|line| line.starts_with("| `"));
+    let cells = rows.map(|row| row.split(" | ").take(2).collect::<Vec<_>>().join(" | "));
+    assert_eq!(served, cells.collect());
+}
+
+/// Sends `head` (request line and headers, separated by `\n`) and `body` on a new connection.
 async fn send(to: SocketAddr, head: &str, body: &[u8]) -> Reply {
     let mut stream = TcpStream::connect(to).await.expect("a connection");
     let head = format!(
@@ -239,7 +277,7 @@ fn join_form() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn the_list_leaves_channels_out_while_there_are_none() {
+async fn empty_list_omits_the_channels_field() {
     let (addr, registrar) = start(Fake::default()).await;
     let reply = get(addr, "/participation/v1/channels").await;
     assert_eq!((reply.status, reply.text()), (200, "{\"systemChannel\":null}\n"));
@@ -254,7 +292,7 @@ async fn the_list_leaves_channels_out_while_there_are_none() {
 }
 
 #[tokio::test]
-async fn one_channel_is_told_with_five_fields_in_order() {
+async fn channel_info_has_five_fields_in_order() {
     let (addr, registrar) = start(Fake::default()).await;
     registrar.channels.lock().extend([
         channel("ch1"),
@@ -277,9 +315,9 @@ async fn one_channel_is_told_with_five_fields_in_order() {
     );
 }
 
-/// What the reference does not tell stands behind what it does.
+/// Ordain's additional fields follow Fabric's fields.
 #[tokio::test]
-async fn behind_the_five_fields_stand_the_cluster_and_what_is_wrong() {
+async fn consensus_and_reason_follow_the_standard_fields() {
     let (addr, registrar) = start(Fake::default()).await;
     let cluster = ClusterStatus {
         id: ConsenterId(2),
@@ -307,7 +345,7 @@ async fn behind_the_five_fields_stand_the_cluster_and_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn unknown_and_impossible_channels_are_told_apart() {
+async fn unknown_and_invalid_channel_names_get_different_errors() {
     let (addr, _) = start(Fake::default()).await;
     let reply = get(addr, "/participation/v1/channels/none").await;
     assert_eq!(
@@ -326,7 +364,7 @@ async fn unknown_and_impossible_channels_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_join_answers_created_with_the_channel_and_its_place() {
+async fn join_returns_created_with_channel_and_location() {
     let (addr, _) = start(Fake::default()).await;
     let reply = send(addr, POST, &join_form()).await;
     assert_eq!(reply.status, 201, "{}", reply.text());
@@ -342,12 +380,12 @@ async fn a_join_answers_created_with_the_channel_and_its_place() {
 async fn each_failed_join_has_its_status_and_text() {
     for (error, status, text) in [
         (
-            JoinError::InvalidBlock("block is not a config block".to_owned()),
+            JoinError::InvalidBlock(cause("block is not a config block")),
             400,
             "invalid join block: block is not a config block",
         ),
         (
-            JoinError::Refused("no such consenter".to_owned()),
+            JoinError::Refused(cause("no such consenter")),
             400,
             "cannot join: no such consenter",
         ),
@@ -366,9 +404,9 @@ async fn each_failed_join_has_its_status_and_text() {
             500,
             "cannot join: channel removal failure",
         ),
-        (JoinError::Internal("disk".to_owned()), 500, "cannot join: disk"),
+        (JoinError::Internal(cause("disk")), 500, "cannot join: disk"),
     ] {
-        let allow = (error == JoinError::AlreadyExists).then_some("GET, DELETE");
+        let allow = matches!(error, JoinError::AlreadyExists).then_some("GET, DELETE");
         let fake = Fake {
             join_error: Some(error),
             ..Fake::default()
@@ -384,7 +422,7 @@ async fn each_failed_join_has_its_status_and_text() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_not_the_form_is_refused_with_the_reason() {
+async fn malformed_form_is_rejected_with_the_reason() {
     let (addr, _) = start(Fake::default()).await;
     let block = block().encode_to_vec();
     let no_type = "POST /participation/v1/channels HTTP/1.1";
@@ -424,9 +462,9 @@ async fn a_body_that_is_not_the_form_is_refused_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_client_that_sends_far_too_much_hears_the_refusal() {
+async fn client_sending_oversized_body_receives_the_error() {
     let (addr, _) = start(Fake::default()).await;
-    // More than the sockets hold: the client would be cut off while it sends.
+    // Larger than the socket buffers, so an early close would interrupt the client while it sends.
     let large = vec![0; 16 << 20];
     let no_type = "POST /participation/v1/channels HTTP/1.1";
     for (head, body) in [(POST, form(&[("config-block", true, &large)])), (no_type, large)] {
@@ -471,7 +509,7 @@ async fn every_failed_fetch_is_not_found() {
             FetchError::NoBlock(BlockNumber(7)),
             "no such block number [7] in index",
         ),
-        (FetchError::Failed("disk".to_owned()), "disk"),
+        (FetchError::Failed(cause("disk")), "disk"),
     ] {
         let fake = Fake {
             fetch_error: Some(error),
@@ -487,7 +525,7 @@ async fn every_failed_fetch_is_not_found() {
 }
 
 #[tokio::test]
-async fn methods_a_path_does_not_have_are_named_with_those_it_has() {
+async fn unsupported_method_lists_the_allowed_methods() {
     let (addr, _) = start(Fake::default()).await;
     for (method, path, allow) in [
         ("PATCH", "/participation/v1/channels", "GET, POST, PUT"),
@@ -509,7 +547,7 @@ async fn methods_a_path_does_not_have_are_named_with_those_it_has() {
 }
 
 #[tokio::test]
-async fn a_client_must_take_json() {
+async fn client_must_accept_json() {
     let (addr, _) = start(Fake::default()).await;
     let asks = async |accept: &str, path: &str| {
         send(addr, &format!("GET {path} HTTP/1.1\nAccept: {accept}"), b"").await
@@ -529,7 +567,7 @@ async fn a_client_must_take_json() {
 }
 
 #[tokio::test]
-async fn the_root_leads_to_the_list_and_other_paths_nowhere() {
+async fn root_redirects_to_list_and_other_paths_are_404() {
     let (addr, _) = start(Fake::default()).await;
     let reply = get(addr, "/participation/v1").await;
     assert_eq!(
@@ -547,14 +585,14 @@ async fn the_root_leads_to_the_list_and_other_paths_nowhere() {
 }
 
 #[tokio::test]
-async fn a_request_id_of_the_client_comes_back() {
+async fn client_request_id_is_echoed() {
     let (addr, _) = start(Fake::default()).await;
     let head = "GET /participation/v1/channels HTTP/1.1\nX-Request-Id: mine";
     assert_eq!(send(addr, head, b"").await.header("X-Request-Id"), Some("mine"));
 }
 
 #[tokio::test]
-async fn over_tls_only_clients_of_the_authority_get_an_answer() {
+async fn tls_serves_only_clients_of_the_trusted_ca() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let files = Files::new(&ours.issue("server"));
     let acceptor = Acceptor::for_http(Some(&files.settings(true, &[ours.pem()])), LIMIT).expect("good files");
@@ -603,7 +641,7 @@ async fn stopping_ends_idle_connections_and_closes_the_port() {
 const PUT: &str = "PUT /participation/v1/channels HTTP/1.1\nContent-Type: multipart/form-data; boundary=xx";
 
 #[tokio::test]
-async fn an_update_that_was_taken_in_is_answered_like_a_join() {
+async fn accepted_update_gets_same_response_as_join() {
     let (addr, _) = start(Fake::default()).await;
     let reply = send(addr, PUT, &form(&[("config-update-envelope", true, UPDATE)])).await;
     assert_eq!(reply.status, 201);
@@ -617,11 +655,11 @@ async fn an_update_that_was_taken_in_is_answered_like_a_join() {
 async fn each_failed_update_has_its_status_and_text() {
     let refused = UpdateError::Refused {
         channel: ChannelId::parse("ch1").expect("a name"),
-        reason: "stale".to_owned(),
+        source: cause("stale"),
     };
     for (error, status, text) in [
         (
-            UpdateError::InvalidEnvelope("bad type: 3".to_owned()),
+            UpdateError::InvalidEnvelope(cause("bad type: 3")),
             400,
             "invalid config update envelope: bad type: 3",
         ),
@@ -650,7 +688,7 @@ async fn each_failed_update_has_its_status_and_text() {
             500,
             "cannot update: channel removal failure",
         ),
-        (UpdateError::Internal("bug".to_owned()), 500, "cannot update: bug"),
+        (UpdateError::Internal(cause("bug")), 500, "cannot update: bug"),
     ] {
         let fake = Fake {
             update_error: Some(error),

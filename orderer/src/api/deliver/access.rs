@@ -7,31 +7,32 @@ use configtx::policy::SignedData;
 use protos::ConfigSeq;
 
 use super::request::SeekRequest;
+use crate::cause::{Cause, cause};
 use crate::processor::Rules;
 use crate::processor::filter::{expiry, maintenance};
 
-/// Why a client may not read, or not any more. It sees FORBIDDEN and no text.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// Reason for denying or revoking read access. The client sees only FORBIDDEN.
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum AccessDenied {
-    /// Its certificate has ended.
+    /// The client's certificate has expired.
     #[error("deliver client identity expired {:.1}s before", .ago.as_secs_f64())]
     Expired { ago: Duration },
     /// The readers policy is not met.
-    #[error("{reason}: permission denied")]
-    Policy { reason: String },
+    #[error("{0}: permission denied")]
+    Policy(#[source] Cause),
 }
 
-/// One request's right to read.
+/// Authorization state of one request.
 #[derive(Clone, Debug)]
 pub struct Access {
-    /// When the certificate ends; none where that is not looked at.
+    /// Certificate expiry time; `None` if expiry is not checked.
     expires_at: Option<SystemTime>,
-    /// The config under which the policy was met last.
+    /// Sequence of the config under which the policy was last satisfied.
     granted_at: Option<ConfigSeq>,
 }
 
 impl Access {
-    /// Nothing granted yet.
+    /// Creates the state for a request that is not yet authorized.
     pub fn of(request: &SeekRequest, no_expiration_checks: bool) -> Self {
         let expires_at = configtx::identity::expires_at(request.creator());
         Self {
@@ -40,7 +41,7 @@ impl Access {
         }
     }
 
-    /// Checks expiry, and the policy where the config is another one than at the last check.
+    /// Checks certificate expiry, and re-evaluates the policy if the config has changed.
     pub fn check(
         &mut self,
         request: &SeekRequest,
@@ -73,18 +74,17 @@ fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
         signature: request.signature(),
     };
     let Some(policy) = bundle.policy(path) else {
-        let reason = format!("policy {path} does not exist");
-        return Err(AccessDenied::Policy { reason });
+        return Err(AccessDenied::Policy(cause(format!(
+            "policy {path} does not exist"
+        ))));
     };
-    policy.evaluate(&[signed]).map_err(|error| AccessDenied::Policy {
-        reason: error.to_string(),
-    })?;
+    policy
+        .evaluate(&[signed])
+        .map_err(|error| AccessDenied::Policy(cause(error)))?;
     // A policy that needs no signature also admits a creator that cannot be read.
     let reader = bundle.msps().any_identity(request.creator());
     let checked = reader.map_or(Ok(()), |reader| reader.check_pseudonym());
-    checked.map_err(|error| AccessDenied::Policy {
-        reason: error.to_string(),
-    })
+    checked.map_err(|error| AccessDenied::Policy(cause(error)))
 }
 
 #[cfg(test)]
@@ -103,6 +103,6 @@ mod tests {
         };
         check("seek-member.pb").unwrap();
         let error = check("seek-mismatch.pb").unwrap_err();
-        assert!(error.to_string().contains("another pseudonym"), "{error}");
+        assert!(error.to_string().contains("a different pseudonym"), "{error}");
     }
 }

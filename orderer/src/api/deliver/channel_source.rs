@@ -10,11 +10,12 @@ use protos::{BlockNumber, Height, SealedBlock};
 use tokio::sync::watch;
 
 use super::source::{Channels, Source};
+use crate::multichannel::error::RepairError;
 use crate::multichannel::view::View;
 use crate::multichannel::{ChannelRole, Manager};
 use crate::processor::Rules;
 
-/// Most blocks in one read.
+/// Maximum number of blocks per read.
 const BLOCKS_AT_ONCE: usize = 16;
 /// A read ends after this many bytes.
 const BYTES_AT_ONCE: usize = 1 << 20;
@@ -26,7 +27,7 @@ impl Channels for Manager {
         let view = channel.view().ok_or(WireStatus::ServiceUnavailable)?;
         let errored = match &*channel.role() {
             ChannelRole::Chain { chain, .. } => chain.errored(),
-            // A consenter that cannot order has valid blocks, but soon not the newest.
+            // A consenter that cannot order still has valid blocks, but will fall behind.
             ChannelRole::Follower { reason: Some(_), .. } | ChannelRole::None => watch::channel(true).1,
             ChannelRole::Follower { reason: None, .. } => return Err(WireStatus::NotFound),
         };
@@ -77,7 +78,7 @@ impl Source for ChannelSource {
             return async move { Err(ReadError::Pruned { block, first }) }.boxed();
         }
         let reading = tokio::task::spawn_blocking(move || gather(reader.iter(first), end));
-        // After a panic there are no blocks, which the stream reports.
+        // If the read panics, return no blocks. The stream reports the empty result as an error.
         async move { reading.await.unwrap_or_else(|_| Ok(Vec::new())) }.boxed()
     }
 
@@ -87,13 +88,13 @@ impl Source for ChannelSource {
         async move { gather(serving.await.into_iter().map(Ok), end).unwrap_or_default() }.boxed()
     }
 
-    fn repaired(&self, number: BlockNumber) -> BoxFuture<'static, Result<(), String>> {
+    fn repaired(&self, number: BlockNumber) -> BoxFuture<'static, Result<(), Arc<RepairError>>> {
         let damage = Arc::clone(self.view.damage());
         async move { damage.until_repaired(number).await }.boxed()
     }
 }
 
-/// The first blocks, as many as one read may bring.
+/// Collects leading blocks up to the limits of one read.
 fn gather(
     found: impl Iterator<Item = Result<SealedBlock, ReadError>>,
     end: BlockNumber,
@@ -103,7 +104,7 @@ fn gather(
     for block in found {
         let block = match block {
             Ok(block) => block,
-            // The blocks before a damaged one are still good.
+            // Blocks before a corrupt block are still valid.
             Err(_) if !blocks.is_empty() => break,
             Err(error) => return Err(error),
         };

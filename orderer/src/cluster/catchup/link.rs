@@ -1,4 +1,4 @@
-//! Requests to one source, and the meaning of its answers.
+//! Sends requests to one source and interprets its responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use tonic::Code;
 use super::endpoints::Endpoint;
 use super::plan::SourceError;
 use super::puller::Puller;
+use crate::cause::cause;
 
 /// Ranges of fewer blocks use the shared connection: a consenter that lags by a few blocks should not wait for a handshake.
 const SHORT_RANGE_BLOCKS: u64 = 16;
@@ -30,7 +31,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Connects with the first request.
+    /// Creates a link that connects on first use.
     pub fn new(puller: Arc<Puller>, endpoint: Endpoint, channel: ChannelId) -> Self {
         Self {
             puller,
@@ -48,7 +49,7 @@ impl Link {
         &self.channel
     }
 
-    /// For the requests of [`sdk::history`].
+    /// Returns a reader for [`sdk::history`] requests.
     pub async fn reader(&self) -> Result<BlockReader, SourceError> {
         let connection = self.own_connection().await?;
         Ok(BlockReader::new(
@@ -58,18 +59,19 @@ impl Link {
         ))
     }
 
-    /// Asks for the newest header and takes its number. Not verified.
+    /// Returns the source's unverified height, derived from its newest header.
     pub async fn height(&self) -> Result<Height, SourceError> {
         self.newest().await.map(|newest| newest.height())
     }
 
-    /// The source's TLS certificate, in DER; none without TLS.
+    /// Returns the source's DER-encoded TLS certificate, or `None` if TLS is disabled.
     pub async fn certificate(&self) -> Result<Option<Bytes>, SourceError> {
         let connection = self.puller.connect_shared(&self.endpoint).await?;
         Ok(connection.server_certificate().cloned())
     }
 
-    /// [`height`](Self::height), and the source's TLS certificate in DER; none without TLS.
+    /// Returns the [`height`](Self::height) and the source's DER-encoded TLS certificate. The certificate is `None` if
+    /// TLS is disabled.
     pub async fn height_and_certificate(&self) -> Result<(Height, Option<Bytes>), SourceError> {
         let certificate = self.certificate().await?;
         self.height().await.map(|height| (height, certificate))
@@ -84,12 +86,12 @@ impl Link {
         self.only(seek).await
     }
 
-    /// How long a source may take for an answer.
+    /// Response timeout for a source.
     pub fn pull_timeout(&self) -> Duration {
         self.puller.limits().pull_timeout
     }
 
-    /// Block `number`, its data left out where the source knows how to. Not verified.
+    /// Fetches block `number`, without its data if the source supports that. The block is not verified.
     pub async fn header(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {
         let seek = Seek {
             headers_only: true,
@@ -103,7 +105,7 @@ impl Link {
         self.only(one(Position::Number(number))).await
     }
 
-    /// Opens a stream of the blocks from `first` to `last`, which must exist; without `last`, of all from `first` on.
+    /// Opens a stream of blocks `first` to `last`, which must exist. Without `last`, the stream follows the channel.
     pub async fn open(
         &self,
         first: BlockNumber,
@@ -128,7 +130,7 @@ impl Link {
         Ok(self.stream(&connection, seek))
     }
 
-    /// Opens a stream of the blocks from `first` to `last`, their data left out where the source knows how to.
+    /// Opens a stream of blocks `first` to `last`, without their data if the source supports that.
     pub async fn headers(&self, first: BlockNumber, last: BlockNumber) -> Result<DeliverStream, SourceError> {
         let seek = Seek {
             headers_only: true,
@@ -138,7 +140,7 @@ impl Link {
         Ok(self.stream(&self.own_connection().await?, seek))
     }
 
-    /// Uses new connections from now on.
+    /// Discards the cached connections.
     pub fn reset(&self) {
         *self.own.lock() = None;
         self.puller.forget_shared(&self.endpoint);
@@ -171,11 +173,12 @@ impl Link {
         let connection = self.puller.connect_shared(&self.endpoint).await?;
         let mut stream = self.stream(&connection, seek);
         let block = next(&mut stream).await?;
-        block.ok_or_else(|| SourceError::Broken("it ended the stream without a block".to_owned()))
+        block
+            .ok_or_else(|| SourceError::Broken(cause("the source closed the stream without sending a block")))
     }
 }
 
-/// Waits for `work`, and reports a stall after `time`.
+/// Awaits `asked`, and reports a stall after `time`.
 pub async fn within<T>(
     time: Duration,
     asked: impl Future<Output = Result<T, SourceError>>,
@@ -193,31 +196,31 @@ fn one(position: Position) -> Seek {
     }
 }
 
-/// The next block of a stream; none at its end.
+/// Returns the next block of a stream, or `None` when the stream ends.
 pub async fn next(stream: &mut DeliverStream) -> Result<Option<SealedBlock>, SourceError> {
-    stream.next().await.map_err(|error| trouble(&error))
+    stream.next().await.map_err(source_error)
 }
 
 impl From<HistoryError> for SourceError {
     fn from(error: HistoryError) -> Self {
         match error {
-            HistoryError::Deliver(error) => trouble(&error),
-            error => Self::BadBlock(error.to_string()),
+            HistoryError::Deliver(error) => source_error(error),
+            error => Self::bad_block(error),
         }
     }
 }
 
-fn trouble(error: &DeliverError) -> SourceError {
-    match error {
+fn source_error(error: DeliverError) -> SourceError {
+    match &error {
         DeliverError::Refused { status } => match Status::try_from(*status) {
             Ok(Status::Forbidden) => SourceError::Forbidden,
             Ok(Status::NotFound) => SourceError::NotFound,
             Ok(other) => SourceError::Status(other.as_str_name()),
-            Err(_) => SourceError::Malformed(format!("status {status}")),
+            Err(_) => SourceError::Malformed(cause(format!("status {status}"))),
         },
-        DeliverError::Broken { source } if is_too_large(source) => SourceError::Malformed(error.to_string()),
-        DeliverError::Broken { .. } => SourceError::Broken(error.to_string()),
-        DeliverError::Malformed { .. } => SourceError::Malformed(error.to_string()),
+        DeliverError::Broken { source } if is_too_large(source) => SourceError::Malformed(cause(error)),
+        DeliverError::Broken { .. } => SourceError::Broken(cause(error)),
+        DeliverError::Malformed { .. } => SourceError::Malformed(cause(error)),
         DeliverError::OutOfTurn { expected, got } => SourceError::OutOfTurn {
             due: *expected,
             got: *got,

@@ -16,6 +16,7 @@ use sdk::{Connection, Target};
 
 use super::endpoints::{self, Endpoint};
 use super::plan::{Limits, SourceError};
+use crate::cause::cause;
 use crate::config::General;
 use crate::tls::{OwnPair, OwnPairs, TlsError, roots};
 
@@ -28,7 +29,7 @@ const BLOCK_BYTES_MAX: usize = 100 << 20;
 #[derive(Debug)]
 pub struct Puller {
     identity: Arc<SigningIdentity>,
-    /// None: plain text.
+    /// `None` for plaintext.
     tls: Option<PullTls>,
     /// Reads the consenters of a config.
     consenters: Arc<ConsenterTable>,
@@ -42,16 +43,15 @@ pub struct Puller {
 struct PullTls {
     shown: Arc<OwnPair>,
     own: OwnPairs,
-    /// Files of authorities that are trusted beside those of the channel.
+    /// CA files trusted in addition to the channel's CAs.
     root_cas: Vec<PathBuf>,
-    /// Their content.
+    /// The certificates loaded from `root_cas`.
     trusted: ArcSwap<Vec<CertificateDer<'static>>>,
     shift: Duration,
 }
 
 impl Puller {
-    /// Reads the files of authorities. Uses plain text without `General.TLS` and without a client certificate for the
-    /// cluster.
+    /// Loads the CA files. Uses plaintext if neither `General.TLS` nor a cluster client certificate is configured.
     pub fn load(general: &General, own: &OwnPairs, identity: Arc<SigningIdentity>) -> Result<Self, TlsError> {
         let replication = &general.cluster.replication;
         let limits = Limits {
@@ -69,7 +69,7 @@ impl Puller {
         })
     }
 
-    /// Reads the files again, for new connections. On an error nothing changes.
+    /// Reloads the TLS files for new connections. On error, the previous settings stay in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         if let Some(tls) = &self.tls {
             tls.reload()?;
@@ -78,7 +78,7 @@ impl Puller {
         Ok(())
     }
 
-    /// Replaces all shared connections with their next use.
+    /// Drops all shared connections; they are re-established on next use.
     pub fn reconnect(&self) {
         self.shared.lock().clear();
     }
@@ -99,12 +99,12 @@ impl Puller {
         Self { consenters, ..self }
     }
 
-    /// All sources of the channel's blocks, by `config`.
+    /// Returns all block sources listed in `config`.
     pub fn sources(&self, config: &Bundle) -> Vec<Endpoint> {
         endpoints::sources(config, &self.consenters)
     }
 
-    /// The consenters in `config`; empty if it has none that can be read.
+    /// Returns the consenters in `config`, or an empty list if there are none or they cannot be read.
     pub fn members(&self, config: &Bundle) -> Vec<Member> {
         let members = self.consenters.members(config, &ConsenterMetadata::default());
         members.ok().flatten().unwrap_or_default()
@@ -119,13 +119,15 @@ impl Puller {
     }
 
     pub(super) async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
-        let unreachable = |error: &dyn std::fmt::Display| SourceError::Unreachable(error.to_string());
         let tls = self.tls.as_ref().map(|tls| tls.towards(endpoint)).transpose();
         let target = Target {
             address: endpoint.address.clone(),
-            tls: tls.map_err(|error| unreachable(&error))?,
+            tls: tls.map_err(|error| SourceError::Unreachable(cause(error)))?,
         };
-        let connection = target.connect().await.map_err(|error| unreachable(&error))?;
+        let connection = target
+            .connect()
+            .await
+            .map_err(|error| SourceError::Unreachable(cause(error)))?;
         let is_itself = self.tls.as_ref().is_some_and(|tls| {
             let certificate = connection.server_certificate();
             certificate.is_some_and(|certificate| tls.own.is_of_listener(certificate))
@@ -148,13 +150,13 @@ impl Puller {
         Ok(connection)
     }
 
-    /// Replaces a broken shared connection with the next use.
+    /// Drops a broken shared connection; it is re-established on next use.
     pub(super) fn forget_shared(&self, endpoint: &Endpoint) {
         self.shared.lock().remove(&key(endpoint));
     }
 }
 
-/// Address and authorities: channels may have different ones for one address.
+/// Builds a cache key from the address and CAs, since channels may trust different CAs for one address.
 fn key(endpoint: &Endpoint) -> String {
     let mut authorities = protos::hash::Sha256::default();
     for der in &endpoint.authorities {

@@ -8,36 +8,33 @@ use consensus::Requirements;
 use protos::{BlockNumber, Height};
 use tokio::sync::watch;
 
-use super::genesis;
+use super::{FetchError, genesis};
 use crate::cluster::catchup::driver::{Job, Watcher, drive};
 use crate::cluster::catchup::link::Link;
 use crate::cluster::catchup::plan::Goal;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::catchup::{Appender, Puller};
 
-/// How long all sources may be in trouble before the fetch ends.
+/// How long all sources may be failing before the fetch is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long no block may come although sources answer.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// Timeout for the next block while sources are responsive.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What to fetch.
+/// A range of missing blocks to fetch.
 pub struct Gap {
-    /// Takes the blocks. Its tip is the block before them, or it is empty and block 0 comes first.
+    /// Receives the blocks. Its tip is the block before the gap, or it is empty if the gap starts at block 0.
     pub appender: Arc<dyn Appender>,
-    /// The last one.
+    /// The last missing block.
     pub through: BlockNumber,
-    /// The last one, as the block behind it names it.
+    /// The hash of the last missing block, as recorded in its successor.
     pub anchor: Option<Anchor>,
-    /// Lists the sources: the config in force now.
+    /// The current config, which lists the sources.
     pub config: Arc<Bundle>,
 }
 
-/// Fetches the blocks and verifies them as when catching up. Ends when no source has them.
-///
-/// # Errors
-/// Why they are not here, for operators.
-pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), String> {
+/// Fetches the blocks and verifies them as during catch-up. Fails if no source has them.
+pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), FetchError> {
     let appender = Arc::clone(&gap.appender);
     if appender.tip().height == Height::EMPTY {
         fetch_genesis(&puller, &gap).await?;
@@ -54,15 +51,15 @@ pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), String> {
         has_quorum: Requirements::for_config(&gap.config).signature_quorum,
     };
     let (trouble, seen) = watch::channel(None);
-    let mut watcher = TroubleWatcher(trouble);
+    let mut watcher = ErrorWatcher(trouble);
     tokio::select! {
-        fetched = drive(job, &mut watcher) => fetched.map_err(|error| error.to_string()),
-        reason = lasting_trouble(&*appender, seen) => Err(reason),
+        fetched = drive(job, &mut watcher) => Ok(fetched?),
+        error = wait_for_stall(&*appender, seen) => Err(error),
     }
 }
 
-/// Block 0 has no signature. The blocks behind it prove it.
-async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), String> {
+/// Fetches block 0, which is unsigned and is verified through its successors.
+async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), FetchError> {
     let channel = gap.appender.channel();
     let link = |endpoint| Link::new(Arc::clone(puller), endpoint, channel.clone());
     let links: Vec<_> = puller.sources(&gap.config).into_iter().map(link).collect();
@@ -70,22 +67,20 @@ async fn fetch_genesis(puller: &Arc<Puller>, gap: &Gap) -> Result<(), String> {
     let Some(genesis) = round.chosen else {
         let troubles = round.troubles.iter();
         let texts = troubles.map(|(at, trouble)| format!("{}: {trouble}", links[*at].endpoint().address));
-        return Err(format!(
-            "no orderer gives block 0: {}",
-            texts.collect::<Vec<_>>().join("; ")
-        ));
+        let report = texts.collect::<Vec<_>>().join("; ");
+        return Err(FetchError::NoGenesis { report });
     };
     let anchor = gap.anchor.filter(|anchor| anchor.number == BlockNumber::GENESIS);
     if anchor.is_some_and(|anchor| anchor.hash != *genesis.block.hash()) {
-        return Err("other orderers have another block 0".to_owned());
+        return Err(FetchError::OtherGenesis);
     }
     let appended = gap.appender.append(genesis.block, Some(genesis.config));
-    appended.await.map_err(|error| error.to_string())
+    Ok(appended.await?)
 }
 
-struct TroubleWatcher(watch::Sender<Option<String>>);
+struct ErrorWatcher(watch::Sender<Option<String>>);
 
-impl Watcher for TroubleWatcher {
+impl Watcher for ErrorWatcher {
     fn config_in_force(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
         true
     }
@@ -95,9 +90,9 @@ impl Watcher for TroubleWatcher {
     }
 }
 
-/// Ready when no block has come for a while; why.
-async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Option<String>>) -> String {
-    let (mut idle, mut in_trouble) = (Duration::ZERO, Duration::ZERO);
+/// Completes with the cause once the fetch has stalled.
+async fn wait_for_stall(appender: &dyn Appender, trouble: watch::Receiver<Option<String>>) -> FetchError {
+    let (mut idle, mut failing_for) = (Duration::ZERO, Duration::ZERO);
     loop {
         let tip = appender.tip();
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -107,14 +102,14 @@ async fn lasting_trouble(appender: &dyn Appender, trouble: watch::Receiver<Optio
         } else {
             Duration::ZERO
         };
-        in_trouble = if reason.is_some() {
-            in_trouble + POLL_INTERVAL
+        failing_for = if reason.is_some() {
+            failing_for + POLL_INTERVAL
         } else {
             Duration::ZERO
         };
         match reason {
-            Some(reason) if in_trouble >= STALL_TIMEOUT => return reason,
-            _ if idle >= IDLE_TIME_MAX => return format!("no orderer has sent block {}", tip.next()),
+            Some(report) if failing_for >= STALL_TIMEOUT => return FetchError::Stalled { report },
+            _ if idle >= IDLE_TIMEOUT => return FetchError::NotSent(tip.next()),
             _ => {}
         }
     }

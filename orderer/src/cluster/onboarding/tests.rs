@@ -10,14 +10,14 @@ use super::*;
 use crate::cluster::catchup::testing::{Chain, Fault, MemoryLedger, in_time, orderers, puller};
 use crate::testing;
 
-/// Remembers the config blocks it was told of, and stops the follower at one of them.
+/// Records the reported config blocks and stops the follower at a chosen block.
 #[derive(Default)]
-struct Told {
+struct RecordingHost {
     numbers: Mutex<Vec<u64>>,
     stop_at: Option<BlockNumber>,
 }
 
-impl Host for Told {
+impl Host for RecordingHost {
     fn config_in_force(&self, number: BlockNumber, _config: &Arc<Bundle>) -> FollowDecision {
         self.numbers.lock().push(number.0);
         if self.stop_at == Some(number) {
@@ -28,7 +28,7 @@ impl Host for Told {
     }
 }
 
-fn start(ledger: &Arc<MemoryLedger>, join: Option<&SealedBlock>, host: &Arc<Told>) -> Follower {
+fn start(ledger: &Arc<MemoryLedger>, join: Option<&SealedBlock>, host: &Arc<RecordingHost>) -> Follower {
     let join = join.map(|block| JoinBlock::read(&block.decode().unwrap()).unwrap());
     Follower::start(FollowerSpec {
         puller: puller(testing::orderer()),
@@ -49,9 +49,9 @@ async fn reconfigured(faults: &[Fault]) -> (Arc<Chain>, Vec<crate::cluster::catc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_joins_with_a_later_block_gets_all_before_it_and_follows_on() {
+async fn join_with_later_block_fetches_history_and_follows() {
     let (chain, _served) = reconfigured(&[Fault::Lies, Fault::None, Fault::None]).await;
-    let (ledger, host) = (MemoryLedger::empty(), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&chain.blocks()[40]), &host);
     assert_eq!(follower.status().state, FollowerState::Onboarding);
     in_time(testing::until(|| ledger.blocks().len() == 100)).await;
@@ -71,13 +71,13 @@ async fn a_node_that_joins_with_a_later_block_gets_all_before_it_and_follows_on(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_ends_at_the_config_block_that_its_host_says_and_takes_no_block_more() {
+async fn follower_stops_exactly_at_the_hosts_config_block() {
     for stop_at in [40, 81] {
         let (chain, _served) = reconfigured(&[Fault::None, Fault::None]).await;
         let ledger = MemoryLedger::empty();
-        let host = Arc::new(Told {
+        let host = Arc::new(RecordingHost {
             stop_at: Some(BlockNumber(stop_at)),
-            ..Told::default()
+            ..RecordingHost::default()
         });
         let follower = start(&ledger, Some(&chain.blocks()[40]), &host);
         assert_eq!(in_time(follower.ended()).await, FollowerEnd::Consenter);
@@ -86,30 +86,30 @@ async fn a_follower_ends_at_the_config_block_that_its_host_says_and_takes_no_blo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_that_does_not_lead_to_the_join_block_is_refused_at_it() {
+async fn chain_not_matching_the_join_block_is_rejected() {
     let (chain, _served) = reconfigured(&[Fault::None, Fault::None]).await;
     let mut other = chain.blocks()[40].decode().unwrap();
     other.header.as_mut().unwrap().previous_hash = Bytes::from_static(&[7; 32]);
     let other = SealedBlock::seal(&other).unwrap();
-    let (ledger, host) = (MemoryLedger::empty(), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&other), &host);
-    let told = || {
+    let is_reported = || {
         let trouble = follower.status().trouble.unwrap_or_default();
         trouble
-            .matches("header of block 40 is not that of the join block")
+            .matches("header of block 40 does not match the join block")
             .count()
             == 2
     };
-    in_time(testing::until(told)).await;
+    in_time(testing::until(is_reported)).await;
     assert_eq!(ledger.blocks(), chain.blocks()[..40]);
     assert_eq!(follower.status().state, FollowerState::Onboarding);
     assert!(host.numbers.lock().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_joins_with_the_genesis_block_needs_nobody_for_it() {
+async fn join_with_genesis_block_needs_no_source() {
     let chain = Chain::new(vec!["127.0.0.1:1".to_owned()]);
-    let (ledger, host) = (MemoryLedger::empty(), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::empty(), Arc::<RecordingHost>::default());
     let follower = start(&ledger, Some(&chain.genesis()), &host);
     in_time(testing::until(|| follower.status().trouble.is_some())).await;
     assert_eq!(ledger.blocks(), chain.blocks());
@@ -120,14 +120,14 @@ async fn a_node_that_joins_with_the_genesis_block_needs_nobody_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_block_is_here_soon_after_it_was_made() {
+async fn new_block_is_replicated_promptly() {
     let (chain, _served) = orderers(20, &[Fault::None, Fault::None, Fault::None]).await;
-    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<RecordingHost>::default());
     let _follower = start(&ledger, None, &host);
     in_time(testing::until(|| ledger.blocks().len() == 20)).await;
     let mut delays = Vec::new();
     for number in 20..41 {
-        // Longer than a comparison of heights takes, now and then.
+        // Sometimes long enough to span a height comparison.
         tokio::time::sleep(Duration::from_millis(120)).await;
         let made = Instant::now();
         chain.grow(1, 1000);
@@ -137,17 +137,17 @@ async fn a_new_block_is_here_soon_after_it_was_made() {
     delays.sort();
     let middle = delays[delays.len() / 2];
     println!(
-        "from a block's making to its append: median {middle:?}, most {:?}",
+        "latency from block creation to append: median {middle:?}, maximum {:?}",
         delays.last().unwrap()
     );
-    // Some milliseconds; by the comparison of heights alone it would be seconds.
+    // Streaming takes milliseconds; polling heights alone would take seconds.
     assert!(middle < Duration::from_secs(1), "{delays:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_goes_over_to_another_source_when_its_own_dies() {
+async fn follower_fails_over_when_its_source_dies() {
     let (chain, served) = orderers(20, &[Fault::None, Fault::None]).await;
-    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<Told>::default());
+    let (ledger, host) = (MemoryLedger::beginning(&chain), Arc::<RecordingHost>::default());
     let follower = start(&ledger, None, &host);
     in_time(testing::until(|| ledger.blocks().len() == 20)).await;
     for (orderer, height) in [(0, 25), (1, 30)] {

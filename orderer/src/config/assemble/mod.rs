@@ -20,7 +20,7 @@ use protection::{disk_guard, throttling};
 /// Bounds of `FileLedger.SegmentSize`. A segment is in memory while it is archived.
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 30;
 
-/// Builds the configuration, or reports all faults.
+/// Builds the configuration, or reports all problems.
 pub(super) fn config(file: &Path, values: &Values) -> Result<Config, Vec<Problem>> {
     let mut assembly = Assembly::new(values);
     let ledger = ledger(&mut assembly, file);
@@ -52,8 +52,8 @@ fn general(assembly: &mut Assembly<'_>) -> General {
     let cluster = cluster(assembly, tls.as_ref());
     if tls.is_none() {
         assembly.warn(
-            "General.TLS.Enabled is false: clients are served without TLS, and anyone on the path can read \
-             and change what they send",
+            "General.TLS.Enabled is false: clients are served without TLS, and anyone on the network path \
+             can read and modify their traffic",
         );
     }
     General {
@@ -85,7 +85,7 @@ fn general(assembly: &mut Assembly<'_>) -> General {
     }
 }
 
-/// None without an endpoint.
+/// Returns `None` if no endpoint is set.
 fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     let text = assembly.values.text("General.Tracing.Endpoint");
     let sample_ratio = assembly.values.decimal("General.Tracing.SampleRatio");
@@ -101,8 +101,8 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
         .nth(2)
         .is_some_and(|authority| authority.contains('@'))
     {
-        let what = "General.Tracing.Endpoint contains a login, which the node does not send; remove it, and use a \
-                    local collector that authenticates to the remote one";
+        let what = "General.Tracing.Endpoint contains credentials, which the node does not send; remove them, and use a \
+             local collector that authenticates to the remote collector";
         assembly.problem("General.Tracing.Endpoint", what.to_owned());
         return None;
     }
@@ -114,8 +114,8 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     let endpoint = parsed.filter(|uri| uri.scheme_str() == Some("http") && uri.host().is_some());
     let Some(endpoint) = endpoint else {
         let what = format!(
-            "General.Tracing.Endpoint is '{text}'; http://HOST:PORT or http://HOST:PORT/PATH of a collector is \
-             expected (without TLS: a collector on the same machine passes it on)"
+            "General.Tracing.Endpoint is '{text}', expected a collector URL of the form http://HOST:PORT or \
+             http://HOST:PORT/PATH (TLS is not supported: use a local collector to forward the traces)"
         );
         assembly.problem("General.Tracing.Endpoint", what);
         return None;
@@ -126,22 +126,23 @@ fn tracing(assembly: &mut Assembly<'_>) -> Option<Tracing> {
     })
 }
 
-/// v3 supports only `none`. A file with another method expects a system channel.
+/// Checks the bootstrap method. Fabric v3 supports only `none`; any other method implies a system channel.
 fn check_bootstrap(assembly: &mut Assembly<'_>) {
     let method = assembly.values.text("General.BootstrapMethod");
     if method != "none" {
         let what = format!(
-            "General.BootstrapMethod is '{method}', but only 'none' exists since v3: channels are joined \
-             through the admin API"
+            "General.BootstrapMethod is '{method}', but only 'none' is supported since v3: channels are \
+             joined through the admin API"
         );
         assembly.problem("General.BootstrapMethod", what);
     }
-    // Its name until 2.0. Compose files still set it, and expect a channel.
+    // `GenesisMethod` is the name that this key had before Fabric 2.0. Some Compose files still set it and expect the
+    // node to start with a channel.
     let former = assembly.values.text("General.GenesisMethod");
     if !["", "none"].contains(&former) {
         assembly.warn(format!(
-            "General.GenesisMethod is '{former}', but has no effect: a node starts without channels; let it join with \
-             `ordain channel join --block FILE`"
+            "General.GenesisMethod is '{former}', but has no effect: a node starts without channels; join \
+             one with `ordain channel join --block FILE`"
         ));
     }
 }
@@ -168,7 +169,8 @@ fn bccsp(assembly: &mut Assembly<'_>) -> Bccsp {
     }
 }
 
-/// Without a location, blocks are stored beside the file, as in the reference. Few want that, so it is logged.
+/// Without a location, blocks are stored next to the config file, as in Fabric. This is rarely intended, so a warning
+/// is logged.
 fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     let written = assembly.values.text("FileLedger.Location");
     let location = match written {
@@ -177,7 +179,7 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     };
     if written.is_empty() {
         assembly.warn(format!(
-            "FileLedger.Location is not set: blocks are kept in {}",
+            "FileLedger.Location is not set: blocks are stored in {}",
             location.display()
         ));
     }
@@ -185,7 +187,7 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     if !SEGMENT_BYTES.contains(&segment_bytes) {
         assembly.problem(
             "FileLedger.SegmentSize",
-            "FileLedger.SegmentSize must be from 4 KB to 1 GB",
+            "FileLedger.SegmentSize must be between 4 KB and 1 GB",
         );
     }
     let base = file.parent().unwrap_or(Path::new("."));
@@ -195,8 +197,8 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     });
     if retain.is_some() && archive.is_none() {
         assembly.warn(
-            "FileLedger.Retain is set without FileLedger.Archive: blocks are pruned only while another orderer has them, \
-             and new peers, orderers, agents and backups will need that one",
+            "FileLedger.Retain is set without FileLedger.Archive: blocks are pruned only while another \
+             orderer has them, and new peers, orderers, agents and backups will depend on that orderer",
         );
     }
     FileLedger {
@@ -208,7 +210,7 @@ fn ledger(assembly: &mut Assembly<'_>, file: &Path) -> FileLedger {
     }
 }
 
-/// None for an empty text.
+/// Returns `None` if the value is empty.
 fn parsed<T>(
     assembly: &mut Assembly<'_>,
     key: &str,
@@ -237,15 +239,15 @@ fn debug(assembly: &Assembly<'_>) -> Debug {
 fn admin(assembly: &mut Assembly<'_>) -> Admin {
     let tls = assembly.tls("Admin.TLS");
     if tls.as_ref().is_some_and(|tls| !tls.client_auth_required) {
-        let what = "Admin.TLS.Enabled is true, so Admin.TLS.ClientAuthRequired must be true as well: without it, \
-                    anyone who reaches the admin listener may add and remove channels";
+        let what = "Admin.TLS.Enabled is true, so Admin.TLS.ClientAuthRequired must be true as well: otherwise, anyone \
+             who can reach the admin listener can add and remove channels";
         assembly.problem("Admin.TLS.ClientAuthRequired", what);
     }
     let listen = assembly.listen("Admin.ListenAddress");
     if tls.is_none() && !listen.is_loopback() {
         assembly.warn(format!(
-            "Admin.TLS.Enabled is false and Admin.ListenAddress is {listen}: anyone who reaches that address may add \
-             and remove channels"
+            "Admin.TLS.Enabled is false and Admin.ListenAddress is {listen}: anyone who can reach that \
+             address can add and remove channels"
         ));
     }
     Admin { listen, tls }
@@ -256,8 +258,8 @@ fn operations(assembly: &mut Assembly<'_>) -> Operations {
     let listen = assembly.listen("Operations.ListenAddress");
     if tls.is_none() && !listen.is_loopback() {
         assembly.warn(format!(
-            "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who reaches that \
-             address may read the metrics and the names of the channels, and change the logging spec"
+            "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who can reach \
+             that address can read metrics and channel names, and change the logging spec"
         ));
     }
     Operations { listen, tls }

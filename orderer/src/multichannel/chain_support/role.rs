@@ -1,5 +1,6 @@
-//! What this node does on a channel: ordering it or following it, and the change between them.
+//! This node's role in a channel, consenter or follower, and the transitions between them.
 
+use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,37 +14,39 @@ use protos::ConsenterId;
 use tokio::sync::watch;
 
 use super::ChainSupport;
+use crate::cause::cause;
 use crate::cluster::onboarding::FollowerEnd;
 use crate::multichannel::LOGGER;
 use crate::multichannel::channel_ledger::ChannelLedger;
 use crate::multichannel::cluster_services::{Follower, FollowerSpec};
+use crate::multichannel::error::RoleError;
 use crate::multichannel::health::Health;
 use crate::multichannel::membership::{ConfiguredRole, StopWhenConsenter};
 use crate::processor::verify_pool::panic_text;
 
 /// Roles that end sooner count as failed starts.
 const SHORT_ROLE: Duration = Duration::from_secs(2);
-/// Short roles in a row without a pause. One is normal for a node that was made a consenter while it was down.
+/// Consecutive short roles allowed without a delay. One is normal for a node that became a consenter while it was down.
 const SHORT_ROLES_MAX: u32 = 3;
-/// Pause after more of them.
+/// Delay after further short roles.
 const SHORT_ROLES_PAUSE: Duration = Duration::from_secs(5);
 
 /// How long the last blocks of a role may take to be durable.
-const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What this node does on a channel.
+/// This node's role in a channel.
 pub enum ChannelRole {
-    /// Nothing: the channel is quarantined, or not started.
+    /// The channel is quarantined or not started.
     None,
     Chain {
         chain: Arc<dyn Chain>,
-        /// The consensus type that the chain was made for.
+        /// The consensus type that the chain was created for.
         consensus_type: String,
     },
-    /// It fetches the blocks of others.
+    /// The node fetches blocks from other orderers.
     Follower {
         follower: Arc<dyn Follower>,
-        /// Why it does not order, if it is a consenter by the config.
+        /// The reason the node does not order, if the config lists it as a consenter.
         reason: Option<String>,
     },
 }
@@ -73,16 +76,16 @@ enum PreparedRole {
     Follower(FollowReason),
 }
 
-/// Why a channel is only followed. The default: the config does not list this node.
+/// The reason the node is a follower. The default means that the config does not list this node.
 #[derive(Default)]
 struct FollowReason {
-    /// The id under which this node cannot take part; it follows until a config gives it another one.
+    /// The id under which this node cannot participate. The node follows until a config assigns a different id.
     unusable_id: Option<ConsenterId>,
-    /// For operators.
+    /// The explanation shown to operators.
     reason: Option<String>,
 }
 
-/// Starts the role that the config gives this node, and its successors for as long as the channel is open.
+/// Starts the role that the config assigns to this node, and starts each subsequent role while the channel is open.
 pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
     let supervisor = RoleSupervisor {
         support: Arc::clone(support),
@@ -110,7 +113,7 @@ pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
 struct RoleSupervisor {
     support: Arc<ChainSupport>,
     ledger: Arc<ChannelLedger>,
-    /// When the present role began.
+    /// Start time of the current role.
     started: Instant,
     /// Roles in a row that ended early.
     short_roles: u32,
@@ -126,17 +129,19 @@ impl RoleSupervisor {
                 ledger: Arc::clone(&self.ledger),
                 ..self
             };
-            // It reads the consenter's log.
+            // Preparing a role reads the consenter's log, which blocks.
             let prepared = tokio::task::spawn_blocking(move || supervisor.prepare(next)).await;
-            match prepared.map_err(|error| error.to_string()).flatten() {
-                Ok(role) => self.begin(role),
-                Err(reason) => return self.quarantine(reason),
+            match prepared {
+                Ok(Ok(role)) => self.begin(role),
+                Ok(Err(error)) => return self.quarantine(error),
+                Err(panic) => return self.quarantine(panic),
             }
             self.started = Instant::now();
         }
     }
 
-    /// Waits for the end of the present role, or ends it when this node has new TLS keys and its place depends on them.
+    /// Waits for the current role to end, or stops it when this node's TLS keys change and its membership depends on
+    /// them.
     async fn next_role(&self, key_changes: &mut watch::Receiver<()>) -> Option<NextRole> {
         loop {
             tokio::select! {
@@ -157,7 +162,7 @@ impl RoleSupervisor {
             ChannelRole::Chain { chain, .. } => {
                 chain.halt().await;
                 if let Err(failure) = chain.ended().await {
-                    return self.failed(failure.to_string());
+                    return self.failed(failure);
                 }
             }
             ChannelRole::Follower { follower, .. } => follower.halt().await,
@@ -168,7 +173,7 @@ impl RoleSupervisor {
         Some(NextRole::FromConfig)
     }
 
-    /// Waits for the end of the present role; none if nothing follows it.
+    /// Waits for the current role to end. Returns `None` if there is no next role.
     async fn ended(&self) -> Option<NextRole> {
         match &*self.support.role() {
             ChannelRole::None => None,
@@ -180,18 +185,18 @@ impl RoleSupervisor {
                     unusable_id: own_id(&**chain),
                     reason: Some(reason),
                 })),
-                Err(failure) => self.failed(failure.to_string()),
+                Err(failure) => self.failed(failure),
             },
             ChannelRole::Follower { follower, .. } => match follower.ended().await {
                 FollowerEnd::Stopped => self.stopped(),
                 FollowerEnd::Consenter => Some(NextRole::FromConfig),
-                FollowerEnd::Failed(error) => self.failed(error.to_string()),
+                FollowerEnd::Failed(error) => self.failed(error),
                 FollowerEnd::Panicked(message) => self.failed(format!("follower panicked: {message}")),
             },
         }
     }
 
-    /// The config in force may list this node under another id than that of the chain.
+    /// The current config may list this node under a different id than the chain used.
     fn after_not_member(&self, chain: &dyn Chain) -> NextRole {
         let old_id = own_id(chain);
         match self.configured_id() {
@@ -204,13 +209,13 @@ impl RoleSupervisor {
         }
     }
 
-    /// The id that the newest block gives this node.
+    /// Returns this node's consenter id as of the latest block.
     fn configured_id(&self) -> Option<ConsenterId> {
         let (node, rules, reader) = (&self.support.node, self.ledger.rules(), self.ledger.reader());
-        let ConfiguredRole::Consenter(place) = node.role(rules.bundle()).ok()? else {
+        let ConfiguredRole::Consenter(index) = node.role(rules.bundle()).ok()? else {
             return None;
         };
-        node.consenter_id(rules.bundle(), place, reader, reader.height().tip()?)
+        node.consenter_id(rules.bundle(), index, reader, reader.height().tip()?)
     }
 
     fn stopped(&self) -> Option<NextRole> {
@@ -218,13 +223,13 @@ impl RoleSupervisor {
         None
     }
 
-    fn failed(&self, reason: String) -> Option<NextRole> {
+    fn failed(&self, reason: impl Display) -> Option<NextRole> {
         self.quarantine(reason);
         None
     }
 
-    fn quarantine(&self, reason: String) {
-        self.support.health.set(&Health::Quarantined(reason));
+    fn quarantine(&self, reason: impl Display) {
+        self.support.health.set(&Health::Quarantined(reason.to_string()));
     }
 
     async fn pause_after_short_roles(&mut self) {
@@ -235,25 +240,24 @@ impl RoleSupervisor {
         }
     }
 
-    /// Waits for the blocks of the last role: the next one begins with what is durable.
+    /// Waits for the previous role's blocks to become durable, because the next role starts from the durable height.
     async fn settle(&self) {
         let (mut heights, taken) = (self.ledger.view().heights(), self.ledger.height());
         let durable = heights.wait_for(|height| *height >= taken);
-        // On a disk that is full for longer, the next role finds out by itself.
-        let _ = tokio::time::timeout(SETTLE_TIME_MAX, durable).await;
+        // If the disk stays full for longer, the next role detects that itself.
+        let _ = tokio::time::timeout(SETTLE_TIMEOUT, durable).await;
     }
 
-    /// Reads the disk on the calling thread.
-    fn prepare(&self, next: NextRole) -> Result<PreparedRole, String> {
+    /// Prepares the next role. Performs blocking I/O.
+    fn prepare(&self, next: NextRole) -> Result<PreparedRole, RoleError> {
         let (node, rules) = (&self.support.node, self.ledger.rules());
         let bundle = rules.bundle();
-        bundle.check_supported().map_err(|error| error.to_string())?;
+        bundle.check_supported()?;
         if bundle.has_consortiums() {
-            return Err("config contains consortiums: system channel not supported".to_owned());
+            return Err(RoleError::SystemChannel);
         }
         let consensus_type = &bundle.orderer().consensus_type.kind;
-        let consenter = node.consenters.consenter(consensus_type);
-        let consenter = consenter.map_err(|error| error.to_string())?;
+        let consenter = node.consenters.consenter(consensus_type)?;
         let configured = node.role(bundle)?;
         let role = match next {
             NextRole::Follower(reason) => PreparedRole::Follower(reason),
@@ -263,14 +267,22 @@ impl RoleSupervisor {
             NextRole::FromConfig => self.prepare_chain(&**consenter, consensus_type)?,
         };
         if let PreparedRole::Follower(_) = role {
-            consenter.before_following(&self.support.channel)?;
+            consenter
+                .before_following(&self.support.channel)
+                .map_err(RoleError::Consenter)?;
         }
         Ok(role)
     }
 
-    fn prepare_chain(&self, consenter: &dyn Consenter, consensus_type: &str) -> Result<PreparedRole, String> {
-        let metadata = self.ledger.consenter_metadata();
-        let metadata = metadata.map_err(|error| error.to_string())?;
+    fn prepare_chain(
+        &self,
+        consenter: &dyn Consenter,
+        consensus_type: &str,
+    ) -> Result<PreparedRole, RoleError> {
+        let metadata = self
+            .ledger
+            .consenter_metadata()
+            .map_err(|error| RoleError::Ledger(cause(error)))?;
         match consenter.handle_chain(Arc::clone(&self.ledger) as _, metadata) {
             Ok(chain) => {
                 self.warn_of_rejected_signatures(self.ledger.rules().bundle());
@@ -284,22 +296,23 @@ impl RoleSupervisor {
                 unusable_id: self.configured_id(),
                 reason: Some(reason),
             })),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 
-    /// The node takes part all the same: the others may need it for a quorum, and an update may fix it.
+    /// The node still participates: the others may need it for a quorum, and a config update may fix the problem.
     fn warn_of_rejected_signatures(&self, bundle: &Bundle) {
         let identity = &self.support.node.identity;
         if Requirements::for_config(bundle).signature_quorum {
-            return; // no signature is enough alone, and this node was recognised by its key
+            return; // no single signature is sufficient, and this node was recognised by its key
         }
         if let Err(error) = accepts_signer(bundle, identity) {
             let (subject, msp_id) = (identity.certificate().subject(), identity.msp_id());
             tracing::error!(
                 target: LOGGER,
-                "channel {}: peers and clients will reject the blocks that this node signs as {subject} of {msp_id}: \
-                 {error}. Are General.LocalMSPID and LocalMSPDir those of an orderer organisation of the channel?",
+                "channel {}: peers and clients will reject the blocks that this node signs as {subject} of \
+                 {msp_id}: {error}. Check that General.LocalMSPID and LocalMSPDir belong to an orderer \
+                 organisation of the channel",
                 self.support.channel
             );
         }
@@ -347,7 +360,7 @@ impl RoleSupervisor {
             join: join.map(|join| join.block.clone()),
         });
         if let Some(reason) = &reason {
-            tracing::warn!(target: LOGGER, "channel {} is only followed: {reason}", support.channel);
+            tracing::warn!(target: LOGGER, "channel {}: this node is a non-voting follower: {reason}", support.channel);
         }
         let role = ChannelRole::Follower {
             follower,
@@ -358,7 +371,7 @@ impl RoleSupervisor {
         tracing::info!(target: LOGGER, "Created and started a follower.Chain for channel {}", support.channel);
     }
 
-    /// A consenter needs its join file no longer. If it stays, the next start reads it to no effect.
+    /// A consenter no longer needs its join file. A leftover file is harmless at the next start.
     fn remove_join_file(&self) {
         let support = &self.support;
         if let Some(join) = &support.join
@@ -369,7 +382,7 @@ impl RoleSupervisor {
     }
 }
 
-/// The id under which `chain` takes part.
+/// Returns the id under which `chain` participates.
 fn own_id(chain: &dyn Chain) -> Option<ConsenterId> {
     chain.status().cluster.map(|cluster| cluster.id)
 }

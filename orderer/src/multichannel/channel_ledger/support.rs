@@ -1,4 +1,4 @@
-//! What a chain asks of its channel: signatures and checks under the config in force, and the writing of blocks.
+//! The services that a channel provides to its chain: signing, validation under the current config, and block writing.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -13,6 +13,7 @@ use consensus::{
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use logging::Excerpt;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height, block};
 
@@ -21,7 +22,7 @@ use crate::cluster::catchup::Appender;
 use crate::processor::{self, ProcessError, Verdict, config_update};
 
 impl ChannelLedger {
-    /// Computes a CONFIG envelope anew, against the config in force, from the update that it was made from.
+    /// Recomputes a CONFIG envelope from its update, against the current config.
     fn propose_again(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, ProcessError> {
         let (update, now) = (config_update::last_update(envelope)?, SystemTime::now());
         match processor::process(update, |_| Some(self.rules()), now)? {
@@ -33,7 +34,7 @@ impl ChannelLedger {
         }
     }
 
-    /// Whether this block was taken before.
+    /// Returns whether this block has already been accepted.
     fn has_taken(&self, block: &Block) -> Result<bool, WriteError> {
         let Some(header) = &block.header else {
             return Ok(false); // refused when it is written
@@ -49,7 +50,7 @@ impl ChannelLedger {
             let kept = self.reader().get(number);
             let kept = kept.map_err(|error| refused(error.to_string()))?;
             *kept
-                .ok_or_else(|| refused("it is not durable yet".to_owned()))?
+                .ok_or_else(|| refused("the block is not durable yet".to_owned()))?
                 .hash()
         };
         let decided = block::header_hash(header);
@@ -57,14 +58,15 @@ impl ChannelLedger {
             return Ok(true);
         }
         Err(refused(format!(
-            "the consenters have decided on a block with hash {}, and the ledger has one with hash {}; next: compare with \
-             other nodes, and begin anew where the wrong one is (docs/operating/recover.md)",
+            "the consenters decided on a block with hash {}, but the block in the ledger has hash {}; next: \
+             compare the block across nodes, and rebuild the node that has the wrong block \
+             (docs/operating/recover.md)",
             hex::encode(decided),
             hex::encode(own)
         )))
     }
 
-    /// Ready once the block is durable.
+    /// Completes once the block is durable.
     fn durable(&self, number: BlockNumber) -> BoxFuture<'static, Result<(), WriteError>> {
         let mut heights = self.view.heights();
         let durable = async move {
@@ -81,8 +83,9 @@ impl Revalidate for ChannelLedger {
         self.rules().bundle().sequence()
     }
 
-    /// Does not verify the signature again: it was verified at intake, and no config changes that result. So a full
-    /// mailbox costs a few milliseconds after a config block, and not a second.
+    /// Revalidates an envelope without verifying its signature again. The signature was verified at intake, and a
+    /// config change cannot alter that result. Revalidating a full mailbox therefore takes a few milliseconds instead
+    /// of a second.
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
         let checked = processor::open(envelope.entry().clone())
             .and_then(|opened| self.rules().prepare(opened, SystemTime::now()));
@@ -149,7 +152,8 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
-        let read = Appender::block(self, number)?.or_else(|| self.view.retention().read_pruned(number));
+        let read = Appender::block(self, number).map_err(|error| error.to_string())?;
+        let read = read.or_else(|| self.view.retention().read_pruned(number));
         let decoded = read.map(|sealed| sealed.decode()).transpose();
         decoded.map_err(|error| error.to_string())
     }
@@ -172,7 +176,8 @@ impl ConsenterSupport for ChannelLedger {
     }
 
     fn check_entries(&self, entries: Vec<Bytes>, members: Members) -> BoxFuture<'static, Result<(), String>> {
-        self.node.check_entries(&self.rules(), &entries, members)
+        let checked = self.node.check_entries(&self.rules(), &entries, members);
+        Box::pin(async move { checked.await.map_err(|error| Excerpt::message(error).into()) })
     }
 
     fn create_next_block(&self, batch: Vec<Envelope>) -> Block {

@@ -1,6 +1,7 @@
 //! Config updates over REST: the same checks as on Broadcast, and the same chain.
 //!
-//! The update itself names the channel; the name in the header must only be there (`docs/spec/behaviour.md` §8).
+//! The channel name is taken from the update; the name in the header only has to be present (`docs/spec/behaviour.md`
+//! §8).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -13,14 +14,16 @@ use protos::ChannelId;
 use protos::envelope::{OpenError, Opened};
 use protos::wire::common::{HeaderType, Status};
 
+use crate::cause::{BoxedError, cause};
 use crate::multichannel::chain_support::ChainSupport;
 use crate::multichannel::error::UpdateError;
 use crate::multichannel::health::Health;
 use crate::multichannel::manager::Manager;
 use crate::processor::{self, ProcessError};
 
-/// How long an update waits until the chain knows which members are alive: a leader tells it after an election timeout.
-const MEMBERS_TIME_MAX: Duration = Duration::from_secs(6);
+/// How long an update waits for the chain to learn which members are alive. The leader reports this after an election
+/// timeout.
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
 const MEMBERS_PAUSE: Duration = Duration::from_millis(100);
 
 /// A decoded update, and the channel it names.
@@ -32,21 +35,19 @@ struct ConfigUpdate {
 impl ConfigUpdate {
     fn open(envelope: Bytes) -> Result<Self, UpdateError> {
         let opened = processor::open(envelope).map_err(|error| match error {
-            ProcessError::Unreadable(OpenError::Envelope(source)) => {
-                UpdateError::Unreadable(source.to_string())
-            }
+            ProcessError::Unreadable(OpenError::Envelope(source)) => UpdateError::Unreadable(cause(source)),
             ProcessError::Unreadable(source) => invalid(format!("bad header: {source}")),
-            other => invalid(other.to_string()),
+            other => invalid(other),
         })?;
         let header = &opened.channel_header;
         if header.r#type != HeaderType::ConfigUpdate as i32 {
             return Err(invalid(format!("bad type: {}", header.r#type)));
         }
         if header.channel_id.is_empty() {
-            return Err(invalid("bad header: empty channel id".to_owned()));
+            return Err(invalid("bad header: empty channel id"));
         }
         check_update_envelope(&opened.data).map_err(|error| invalid(format!("config update {error}")))?;
-        let update = Update::read(opened.data.clone()).map_err(|error| invalid(error.to_string()))?;
+        let update = Update::read(opened.data.clone()).map_err(invalid)?;
         Ok(Self {
             channel: update.channel().to_owned(),
             opened,
@@ -54,12 +55,13 @@ impl ConfigUpdate {
     }
 }
 
-fn invalid(reason: String) -> UpdateError {
-    UpdateError::InvalidEnvelope(reason)
+fn invalid(error: impl Into<BoxedError>) -> UpdateError {
+    UpdateError::InvalidEnvelope(cause(error))
 }
 
 impl Manager {
-    /// Checks the config update in `envelope` and enqueues its config; ready when the chain has accepted it.
+    /// Validates the config update in `envelope` and enqueues the resulting config. Completes when the chain has
+    /// accepted it.
     pub async fn update(self: &Arc<Self>, envelope: Bytes) -> Result<Arc<ChainSupport>, UpdateError> {
         let ConfigUpdate { channel, opened } = ConfigUpdate::open(envelope)?;
         let channel = self.get(&channel).ok_or(UpdateError::NoChannel)?;
@@ -71,7 +73,8 @@ impl Manager {
         }
         let (chain, submission) = self.checked_update(&channel, opened).await?;
         let enqueued = chain.enqueue(submission).await;
-        // The result shows in the blocks, as for a client that broadcasts at level `accepted`.
+        // The outcome is visible only in the blocks, as it is for a Broadcast client that uses the `accepted`
+        // acknowledgement level.
         drop(enqueued.map_err(|error| {
             let status = Status::ServiceUnavailable.as_str_name();
             refused(channel.id(), format!("{status}: rejected by Configure: {error}"))
@@ -79,25 +82,26 @@ impl Manager {
         Ok(channel)
     }
 
-    /// Checks an update; tries again while the chain does not know which members are alive, as after a start.
+    /// Validates an update. Retries while the chain does not know which members are alive, for example right after
+    /// startup.
     async fn checked_update(
         self: &Arc<Self>,
         channel: &Arc<ChainSupport>,
         opened: Opened,
     ) -> Result<(Arc<dyn Chain>, Submission), UpdateError> {
-        let until = Instant::now() + MEMBERS_TIME_MAX;
+        let until = Instant::now() + MEMBERS_TIMEOUT;
         loop {
             let (manager, checked, opened) = (Arc::clone(self), Arc::clone(channel), opened.clone());
-            // Policies and signatures would hold up the threads of the connections.
+            // Policy and signature checks would block the connection threads.
             let checked = tokio::task::spawn_blocking(move || manager.check_update(&checked, opened));
             let checked = checked
                 .await
-                .map_err(|error| UpdateError::Internal(error.to_string()))?;
+                .map_err(|error| UpdateError::Internal(cause(error)))?;
             match checked {
                 Err(ProcessError::MembersUnknown) if Instant::now() < until => {
                     tokio::time::sleep(MEMBERS_PAUSE).await;
                 }
-                checked => return checked.map_err(|error| refused(channel.id(), error.to_string())),
+                checked => return checked.map_err(|error| refused(channel.id(), error)),
             }
         }
     }
@@ -117,9 +121,9 @@ impl Manager {
     }
 }
 
-fn refused(channel: &ChannelId, reason: String) -> UpdateError {
+fn refused(channel: &ChannelId, error: impl Into<BoxedError>) -> UpdateError {
     UpdateError::Refused {
         channel: channel.clone(),
-        reason,
+        source: cause(error),
     }
 }

@@ -1,6 +1,6 @@
 //! The threads that check the envelopes of all streams.
 //!
-//! Streams do not affect each other: a bad signature refuses its own envelope, and a panic ends its own stream.
+//! Streams are isolated: a bad signature rejects only its envelope, and a panic closes only its stream.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::slice;
@@ -30,14 +30,14 @@ pub struct Intake {
 /// Why a batch was not checked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckError {
-    /// A bug, with the text of the panic.
-    #[error("internal error while checking: {0}")]
+    /// A check panicked. Contains the panic message.
+    #[error("internal error while validating the envelope: {0}")]
     Panicked(String),
-    /// Another bug.
-    #[error("the envelope has no verdict")]
+    /// The checker returned no result, which is a bug.
+    #[error("internal error: validation returned no result for the envelope")]
     NoVerdict,
-    /// The threads of the pool have ended.
-    #[error("the checking threads have stopped")]
+    /// The pool's threads have exited.
+    #[error("the validation threads have stopped")]
     Stopped,
 }
 
@@ -98,10 +98,10 @@ impl CheckRequest {
 }
 
 impl Intake {
-    /// Starts `threads` threads, at least one, that let `checker` check.
+    /// Starts `threads` threads (at least one) that run `checker`.
     ///
     /// # Errors
-    /// The operating system refused a thread.
+    /// Returns an error if a thread cannot be spawned.
     pub fn start(threads: usize, checker: Arc<dyn Checker>, node: Arc<NodeContext>) -> std::io::Result<Self> {
         Ok(Self {
             node,
@@ -110,7 +110,7 @@ impl Intake {
         })
     }
 
-    /// Puts a batch into the pool; waits while that has many. What passes is handed on by [`enqueue`](Self::enqueue).
+    /// Submits a batch to the pool, waiting while the pool is full. Pass the result to [`enqueue`](Self::enqueue).
     pub async fn check(&self, batch: Vec<Bytes>, parent: Option<TraceParent>) -> PendingCheck<CheckedBatch> {
         let traces = self.sample(batch.len(), parent);
         let slot = Arc::clone(&self.slots).acquire_owned().await;
@@ -123,8 +123,8 @@ impl Intake {
         pending
     }
 
-    /// Checks the only envelope of a stream and hands it to its chain, both on one thread of the pool. It is ordered even
-    /// if the client disconnects meanwhile.
+    /// Validates the only envelope of a stream and enqueues it, both on the same pool thread. The envelope is ordered
+    /// even if the client disconnects in the meantime.
     pub async fn submit(
         self: &Arc<Self>,
         envelope: Bytes,
@@ -144,14 +144,14 @@ impl Intake {
             // A chain may have to wait, and uses the timers of the runtime.
             let _entered = runtime.enter();
             if enqueuing.as_mut().now_or_never().is_none() {
-                // The thread has others to check.
+                // Free this thread to check other envelopes.
                 tokio::spawn(enqueuing);
             }
         });
         pending.result().await
     }
 
-    /// Never waits: callers limit what is in the pool.
+    /// Never blocks: callers bound the number of queued batches.
     fn put(
         &self,
         envelopes: Vec<Bytes>,
@@ -187,19 +187,18 @@ fn check_together(checker: &dyn Checker, batches: Vec<QueuedBatch>) {
             continue;
         }
         let result = check(checker, slice::from_ref(batch), slice::from_mut(request));
-        if let (Err(panic), Some(request)) = (result, request.take()) {
-            (request.then)(Err(CheckError::Panicked(panic)));
+        if let (Err(error), Some(request)) = (result, request.take()) {
+            (request.then)(Err(error));
         }
     }
 }
 
-/// Checks batches together, and completes each request as soon as its results are known. The error is the text of a
-/// panic.
+/// Checks batches together, and completes each request as soon as its results are known.
 fn check(
     checker: &dyn Checker,
     batches: &[Vec<Bytes>],
     requests: &mut [Option<CheckRequest>],
-) -> Result<(), String> {
+) -> Result<(), CheckError> {
     let began = Instant::now();
     let mut report = |index: usize, verdicts: Verdicts| {
         if let Some(request) = requests.get_mut(index).and_then(Option::take) {
@@ -207,8 +206,8 @@ fn check(
         }
     };
     let checking = || checker.check_all(batches, SystemTime::now(), &mut report);
-    // Results of a batch that is half done are dropped with it.
-    catch_unwind(AssertUnwindSafe(checking)).map_err(|panic| panic_text(&*panic))
+    // Results of a partially checked batch are discarded.
+    catch_unwind(AssertUnwindSafe(checking)).map_err(|panic| CheckError::Panicked(panic_text(&*panic)))
 }
 
 #[cfg(test)]
@@ -260,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_the_error_of_one_stream_and_the_others_get_their_verdicts() {
+    fn panic_fails_only_its_own_stream() {
         let (gathered, pending): (Vec<_>, Vec<_>) = ["a", "panic", "b"].map(queued).into_iter().unzip();
         check_together(&Echo, gathered);
         let results = pending.into_iter().map(|pending| {
@@ -270,7 +269,10 @@ mod tests {
         let results: Vec<_> = results.collect();
         assert_eq!(results[0], Ok(vec!["a".to_owned()]));
         let error = results[1].as_ref().unwrap_err();
-        assert!(error.starts_with("internal error while checking: "), "{error}");
+        assert!(
+            error.starts_with("internal error while validating the envelope: "),
+            "{error}"
+        );
         assert_eq!(results[2], Ok(vec!["b".to_owned()]));
     }
 

@@ -1,10 +1,10 @@
-//! Traced envelopes. Each is enqueued by itself, so that its ticket is known.
+//! Traced envelopes. Each is enqueued individually so that its ticket is known.
 
 use consensus::{TicketError, Tickets};
 use futures::StreamExt as _;
 use protos::{BlockNumber, ChannelId};
 
-use crate::telemetry::{EnvelopeTrace, Telemetry};
+use crate::telemetry::{EnvelopeLost, EnvelopeTrace, Telemetry};
 
 /// A traced envelope that its chain has accepted.
 pub struct TracedEnvelope {
@@ -14,7 +14,7 @@ pub struct TracedEnvelope {
 }
 
 impl TracedEnvelope {
-    /// Ends the trace when the envelope is durable or lost, and waits for that on a task of its own.
+    /// Spawns a task that finishes the trace when the envelope is durable or lost.
     pub fn finish_later(self, mut tickets: Tickets) {
         let outcome = async move { outcome(tickets.next().await.as_ref()) };
         self.telemetry.finish_later(self.trace, self.channel, outcome);
@@ -29,10 +29,6 @@ impl TracedEnvelope {
     }
 }
 
-fn outcome(result: Option<&Result<BlockNumber, TicketError>>) -> Result<BlockNumber, String> {
-    match result {
-        Some(Ok(number)) => Ok(*number),
-        Some(Err(error)) => Err(error.to_string()),
-        None => Err("the chain is gone".to_owned()),
-    }
+fn outcome(result: Option<&Result<BlockNumber, TicketError>>) -> Result<BlockNumber, EnvelopeLost> {
+    Ok(result.ok_or(EnvelopeLost::ChainGone)?.clone()?)
 }

@@ -1,4 +1,4 @@
-//! Joining a channel, by a request or by a join file at the start.
+//! Joins a channel, on request or from a join file at startup.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -24,21 +24,21 @@ use crate::multichannel::membership::ConfiguredRole;
 #[derive(Debug)]
 pub struct JoinedChannel {
     pub channel: Arc<ChainSupport>,
-    /// This node's role by the join block.
+    /// This node's role according to the join block.
     pub role: ConfiguredRole,
-    /// It began by fetching the blocks up to the join block, and may be further by now.
+    /// True if the node started by fetching the blocks up to the join block. It may have progressed since.
     pub follows_first: bool,
 }
 
 impl Manager {
-    /// Joins the channel of `join`. Ready when that survives a crash and chain or follower has started.
+    /// Joins the channel of `join`. Completes when the join is durable and the chain or follower has started.
     pub async fn join(self: &Arc<Self>, join: Block) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
         self.join_checked(join, None).await
     }
 
-    /// The same with a ledger that begins at block `at`, or else at the newest one. Nothing is stored before that block is proven,
-    /// and then everything in one step: a crash leaves the whole join or nothing.
+    /// Joins with a ledger that starts at block `at`, or at the latest block by default. Nothing is stored until that
+    /// block is verified, and then everything is stored atomically.
     pub async fn join_recent(
         self: &Arc<Self>,
         join: Block,
@@ -46,12 +46,11 @@ impl Manager {
     ) -> Result<JoinedChannel, JoinError> {
         let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
         self.check_joinable(&join.channel)?;
-        let block =
-            JoinBlock::read(&join.block).map_err(|error| JoinError::InvalidBlock(error.to_string()))?;
+        let block = JoinBlock::read(&join.block).map_err(JoinError::invalid)?;
         let recent = self.node.cluster.fetch_recent(block, at).await;
-        let recent = recent.map_err(JoinError::Refused)?;
-        // A chain of which nothing would be left out stays one that older programs can open.
-        let has_gaps = std::iter::zip(0.., &recent.blocks).any(|(place, block)| block.number().0 != place);
+        let recent = recent.map_err(JoinError::refused)?;
+        // If no block would be omitted, keep the ledger in a format that older versions can open.
+        let has_gaps = std::iter::zip(0.., &recent.blocks).any(|(index, block)| block.number().0 != index);
         self.join_checked(join, has_gaps.then_some(recent)).await
     }
 
@@ -73,7 +72,7 @@ impl Manager {
         join: CheckedJoin,
         recent: Option<RecentBlocks>,
     ) -> Result<JoinedChannel, JoinError> {
-        // Before the lock as well, which a removal holds to its end.
+        // Also check before taking the lock, which a removal holds until it completes.
         self.check_joinable(&join.channel)?;
         let _one_at_a_time = self.changing.lock().await;
         self.check_joinable(&join.channel)?;
@@ -87,19 +86,15 @@ impl Manager {
                 None => manager.join_blocking(&join),
             }
         });
-        joined
-            .await
-            .map_err(|error| JoinError::Internal(error.to_string()))?
+        joined.await.map_err(JoinError::internal)?
     }
 
     fn join_blocking(&self, join: &CheckedJoin) -> Result<JoinedChannel, JoinError> {
         let name = &join.channel;
-        // A ledger that was copied there while the node runs must not be removed.
+        // Do not remove a ledger that was copied into the data folder while the node was running.
         let existed = self.ledgers.channels().contains(name);
         let bytes = Bytes::from(join.block.encode_to_vec());
-        self.joins
-            .save(name, &bytes)
-            .map_err(|error| JoinError::Internal(error.to_string()))?;
+        self.joins.save(name, &bytes).map_err(JoinError::internal)?;
         Ok(JoinedChannel {
             channel: self.open_joined(name, existed, || self.join_ledger(name, join))?,
             role: join.role,
@@ -107,23 +102,18 @@ impl Manager {
         })
     }
 
-    /// Needs no join file: the ledger has a config from its first moment.
+    /// No join file is needed, because the ledger is created with a config.
     fn join_at_tip(&self, name: &ChannelId, recent: &RecentBlocks) -> Result<JoinedChannel, JoinError> {
-        let internal = |error: &dyn std::fmt::Display| JoinError::Internal(error.to_string());
-        let role = self.node.role(&recent.config).map_err(JoinError::Refused)?;
+        let role = self.node.role(&recent.config).map_err(JoinError::refused)?;
         if role == ConfiguredRole::Alone {
-            let reason =
-                "a solo channel cannot be joined at a recent block: two nodes would order it, each by itself";
-            return Err(JoinError::Refused(reason.to_owned()));
+            let reason = "cannot join a solo channel at a recent block: two nodes would order the channel independently";
+            return Err(JoinError::refused(reason));
         }
         let (single, consecutive) = recent.split();
         let created = self.ledgers.create_pruned(name, single, consecutive);
-        created.map_err(|error| internal(&error))?;
+        created.map_err(JoinError::internal)?;
         let open = || {
-            let store = self
-                .ledgers
-                .open_channel(name)
-                .map_err(|error| internal(&error))?;
+            let store = self.ledgers.open_channel(name).map_err(JoinError::internal)?;
             Ok(ChainSupport::open(name.clone(), store, None, &self.node))
         };
         Ok(JoinedChannel {
@@ -133,78 +123,73 @@ impl Manager {
         })
     }
 
-    /// Keeps the channel that `open` returns, or undoes the join if it cannot run.
+    /// Registers the channel that `open` returns, or rolls back the join if the channel cannot run.
     fn open_joined(
         &self,
         name: &ChannelId,
         keeps_ledger: bool,
         open: impl FnOnce() -> Result<Arc<ChainSupport>, JoinError>,
     ) -> Result<Arc<ChainSupport>, JoinError> {
-        let opened = catch_panic(open).map_err(JoinError::Internal).flatten();
+        let opened = catch_panic(open).map_err(JoinError::internal).flatten();
         let channel = opened.inspect_err(|_| self.undo_join(name, keeps_ledger))?;
         if let Health::Quarantined(reason) = channel.health() {
             drop(channel);
             self.undo_join(name, keeps_ledger);
-            return Err(JoinError::Internal(reason));
+            return Err(JoinError::internal(reason));
         }
         self.keep(&channel);
         self.lost.lock().remove(name);
         Ok(channel)
     }
 
-    /// Opens the channel. A genesis block is in its ledger then, durable.
+    /// Opens the channel. If the join block is a genesis block, it is durable in the ledger on return.
     pub(super) fn join_ledger(
         &self,
         channel: &ChannelId,
         join: &CheckedJoin,
     ) -> Result<Arc<ChainSupport>, JoinError> {
-        let internal = |error: &dyn std::fmt::Display| JoinError::Internal(error.to_string());
         if join.channel != *channel {
-            let reason = format!("it is for channel {}", join.channel);
-            return Err(JoinError::InvalidBlock(reason));
+            let reason = format!("the block belongs to channel {}", join.channel);
+            return Err(JoinError::invalid(reason));
         }
-        let mut store = self
-            .ledgers
-            .open_channel(channel)
-            .map_err(|error| internal(&error))?;
+        let mut store = self.ledgers.open_channel(channel).map_err(JoinError::internal)?;
         log_recovery(channel, store.recovery());
         if join.number() == BlockNumber::GENESIS {
             put_genesis(&mut store, &join.block)?;
         }
         let join = PendingJoin {
-            block: JoinBlock::read(&join.block).map_err(|error| internal(&error))?,
+            block: JoinBlock::read(&join.block).map_err(JoinError::internal)?,
             files: self.joins.clone(),
         };
         Ok(ChainSupport::open(channel.clone(), store, Some(join), &self.node))
     }
 
-    /// Cleans up after a failed join; the next start does what fails now.
+    /// Cleans up after a failed join. Any step that fails is retried at the next start.
     fn undo_join(&self, channel: &ChannelId, keeps_ledger: bool) {
         self.node.metrics.forget_channel(channel);
         let removed = if keeps_ledger {
-            self.joins.remove(channel).map_err(|error| error.to_string())
+            self.joins.remove(channel).map_err(Into::into)
         } else {
             self.remove_ledger(channel)
         };
         if let Err(error) = removed {
-            tracing::warn!(target: LOGGER, "channel {channel}: cleaning up a failed join: {error}");
+            tracing::warn!(target: LOGGER, "channel {channel}: cannot clean up after a failed join: {error}");
         }
     }
 }
 
 /// Writes the genesis block, unless the ledger has it already.
 fn put_genesis(store: &mut BlockStore, join: &Block) -> Result<(), JoinError> {
-    let internal = |error: &dyn std::fmt::Display| JoinError::Internal(error.to_string());
-    let genesis = SealedBlock::seal(join).map_err(|error| internal(&error))?;
+    let genesis = SealedBlock::seal(join).map_err(JoinError::internal)?;
     if store.next_number() == BlockNumber::GENESIS {
-        store.append(&genesis).map_err(|error| internal(&error))?;
-        return store.sync().map(drop).map_err(|error| internal(&error));
+        store.append(&genesis).map_err(JoinError::internal)?;
+        return store.sync().map(drop).map_err(JoinError::internal);
     }
     let first = store.reader().get(BlockNumber::GENESIS);
-    let first = first.map_err(|error| internal(&error))?;
+    let first = first.map_err(JoinError::internal)?;
     if first.is_none_or(|first| first.hash() != genesis.hash()) {
-        let reason = "the channel's ledger begins with another block";
-        return Err(JoinError::Refused(reason.to_owned()));
+        let reason = "the channel's ledger starts with a different block";
+        return Err(JoinError::refused(reason));
     }
     Ok(())
 }

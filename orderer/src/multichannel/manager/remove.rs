@@ -14,15 +14,16 @@ use ledger::{BlockReader, ReadError};
 use protos::block::Hash;
 use protos::{BlockNumber, ChannelId};
 
-use super::{Manager, RELEASE_TIME_MAX};
+use super::{Manager, RELEASE_TIMEOUT};
+use crate::cause::cause;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::ChainSupport;
-use crate::multichannel::error::RemoveError;
+use crate::multichannel::error::{CleanupError, RemoveError};
 use crate::multichannel::health::Health;
 use crate::multichannel::view::View;
 
 impl Manager {
-    /// Removes `channel`; ready when nothing of it is left.
+    /// Removes `channel`. Completes when all its data is deleted.
     pub async fn remove(self: &Arc<Self>, channel: ChannelId) -> Result<(), RemoveError> {
         if self.get(channel.as_str()).is_none() {
             return Err(RemoveError::NoChannel);
@@ -31,7 +32,7 @@ impl Manager {
             return Err(RemoveError::Pending);
         }
         let manager = Arc::clone(self);
-        // On a task of its own, so that a client that disconnects does not cancel it.
+        // Run the removal in its own task, so that a client disconnect does not cancel it.
         let removing = tokio::spawn(async move {
             let removed = manager.remove_whole(&channel).await;
             manager.removing.lock().remove(&channel);
@@ -39,16 +40,18 @@ impl Manager {
         });
         removing
             .await
-            .map_err(|error| RemoveError::Failed(error.to_string()))?
+            .map_err(|error| RemoveError::Failed(cause(error)))?
     }
 
-    /// Lets the consenters keep what they owe to other nodes, which may go on with the channel.
-    fn retire(&self, channel: &ChainSupport) -> Result<(), String> {
+    /// Lets the consenters retain the data that the channel's remaining nodes may still need.
+    fn retire(&self, channel: &ChainSupport) -> Result<(), CleanupError> {
         let Some(chain) = channel.view().and_then(|view| removed_chain(view)) else {
-            return Ok(()); // nothing identifies it
+            return Ok(()); // the chain cannot be identified
         };
         for consenter in self.node.consenters.consenters() {
-            consenter.retire_channel(channel.id(), chain.clone())?;
+            consenter
+                .retire_channel(channel.id(), chain.clone())
+                .map_err(CleanupError::Consenter)?;
         }
         Ok(())
     }
@@ -62,12 +65,12 @@ impl Manager {
             &self.node,
             &Health::Removing,
         ));
-        if tokio::time::timeout(RELEASE_TIME_MAX, channel.halt())
+        if tokio::time::timeout(RELEASE_TIMEOUT, channel.halt())
             .await
             .is_err()
         {
-            // It may wait for room on the disk, which this removal makes.
-            tracing::warn!(target: LOGGER, "channel {name} did not stop in time, and is removed anyway");
+            // The channel may be waiting for disk space, which this removal frees.
+            tracing::warn!(target: LOGGER, "channel {name} did not stop in time; removing it anyway");
             channel.abandon_writes();
         }
         let manager = Arc::clone(self);
@@ -77,25 +80,25 @@ impl Manager {
             drop(channel);
             manager.remove_ledger(&name)
         });
-        let removed = removed.await;
         match removed
-            .map_err(|error| error.to_string())
-            .and_then(|removed| removed)
+            .await
+            .map_err(cause)
+            .and_then(|removed| removed.map_err(cause))
         {
             Ok(()) => {
                 self.forget(name);
                 Ok(())
             }
-            Err(reason) => {
-                let health = Health::HalfRemoved(reason.clone());
+            Err(error) => {
+                let health = Health::HalfRemoved(error.to_string());
                 self.keep(&ChainSupport::in_health(name.clone(), &self.node, &health));
-                Err(RemoveError::Failed(reason))
+                Err(RemoveError::Failed(error))
             }
         }
     }
 }
 
-/// Identifies the chain in this ledger; none if too many of its first blocks cannot be read.
+/// Identifies the chain in this ledger. Returns `None` if too many of its first blocks are unreadable.
 fn removed_chain(view: &View) -> Option<RemovedChain> {
     Some(RemovedChain {
         genesis: hash_of(view.reader(), BlockNumber::GENESIS).ok()??,
@@ -104,7 +107,8 @@ fn removed_chain(view: &View) -> Option<RemovedChain> {
     })
 }
 
-/// The hash of a block, which the next one has as well if this one is damaged. None if there is no such block.
+/// Returns a block's hash, taken from the next block if this one is corrupt. Returns `None` if the block does not
+/// exist.
 fn hash_of(reader: &BlockReader, number: BlockNumber) -> Result<Option<Hash>, ReadError> {
     reader.get(number).map_or_else(
         |damage| {

@@ -20,8 +20,8 @@ use crate::multichannel::join_block::CheckedJoin;
 use crate::multichannel::join_files::{JoinFile, JoinFiles};
 use crate::multichannel::node_context::NodeContext;
 
-/// How long a locked data folder is tried again.
-const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long to retry opening a locked data folder.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_PAUSE: Duration = Duration::from_millis(50);
 /// Threads that open channels at the start.
 const OPENERS_MAX: usize = 8;
@@ -29,11 +29,11 @@ const OPENERS_MAX: usize = 8;
 /// Why the data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// A folder or the index of the ledgers.
+    /// A ledger folder or the ledger index cannot be opened.
     #[error(transparent)]
     Ledgers(#[from] FactoryError),
-    /// The folder of the join files.
-    #[error("cannot use the join files in {location}: {source}")]
+    /// The folder containing the join files cannot be used.
+    #[error("cannot access the join files in {location}: {source}")]
     Joins {
         /// The data folder.
         location: String,
@@ -56,22 +56,22 @@ impl StoredChannel {
     }
 }
 
-/// A function, so that the lock is released before the channel is opened.
+/// A separate function, so that the lock is released before the channel is opened.
 fn pop(to_open: &SyncMutex<VecDeque<StoredChannel>>) -> Option<StoredChannel> {
     to_open.lock().pop_front()
 }
 
 impl Manager {
-    /// Opens the data folder: finishes removals and joins, then opens every channel and starts its chain or follower. A
-    /// channel that cannot run is quarantined, and the others go on.
+    /// Opens the data folder: completes pending removals and joins, then opens every channel and starts its chain or
+    /// follower. A channel that cannot run is quarantined without affecting the others.
     ///
-    /// Reads the disk on the calling thread and a few of its own. Must be called within a `tokio` runtime, which then
-    /// runs the chains.
+    /// Performs blocking I/O on the calling thread and a few helper threads. Must be called within a `tokio` runtime,
+    /// which then runs the chains.
     pub fn open(options: &LedgerOptions, node: NodeContext) -> Result<Self, OpenError> {
         let location = options.location.clone();
         let unusable = |source| joins_error(&location, source);
         let joins = JoinFiles::open(&location).map_err(unusable)?;
-        let ledgers = open_ledgers(options, &|channel| forget_rest(channel, &joins, &node))?;
+        let ledgers = open_ledgers(options, &|channel| Ok(forget_rest(channel, &joins, &node)?))?;
         let join_files = joins.load().map_err(unusable)?;
         let manager = Self {
             ledgers: Arc::new(ledgers),
@@ -88,7 +88,7 @@ impl Manager {
         Ok(manager)
     }
 
-    /// Opens all channels, several at a time: each waits for the disk most of the time.
+    /// Opens all channels in parallel, since opening is I/O-bound.
     fn open_all(&self, join_files: Vec<JoinFile>) {
         let mut to_open: VecDeque<_> = join_files.into_iter().map(StoredChannel::Join).collect();
         let joined: HashSet<_> = to_open.iter().map(|one| one.channel().clone()).collect();
@@ -110,7 +110,7 @@ impl Manager {
         };
         std::thread::scope(|scope| {
             for _ in 1..threads {
-                // If it cannot start, the others do its share.
+                // If a thread cannot be spawned, the other threads do its work.
                 let _ = std::thread::Builder::new()
                     .name("open".to_owned())
                     .spawn_scoped(scope, work);
@@ -120,7 +120,7 @@ impl Manager {
         self.keep_all(&opened.into_inner());
     }
 
-    /// Opens one channel; none if its ledger is empty.
+    /// Opens one channel. Returns `None` if its ledger is empty.
     fn open_one(&self, one: StoredChannel) -> Option<Arc<ChainSupport>> {
         let channel = one.channel().clone();
         let opened = catch_panic(|| match one {
@@ -130,7 +130,8 @@ impl Manager {
         opened.unwrap_or_else(|panic| Some(ChainSupport::quarantined(channel, &self.node, &panic)))
     }
 
-    /// Finishes a join that a crash, or an operator, has left as a file. A channel that has blocks does not need a damaged one.
+    /// Completes a join from a file left by a crash or an operator. A corrupt join file is ignored if the channel has
+    /// blocks.
     fn join_or_open(&self, file: JoinFile) -> Arc<ChainSupport> {
         let channel = file.channel.clone();
         let joined = self.try_join(file);
@@ -138,7 +139,7 @@ impl Manager {
             Err(JoinError::InvalidBlock(reason)) if self.ledgers.channels().contains(&channel) => {
                 tracing::warn!(
                     target: LOGGER,
-                    "channel {channel}: its file in pendingops/join is damaged, and can be deleted: {reason}"
+                    "channel {channel}: the join file in pendingops/join is corrupt and can be deleted: {reason}"
                 );
                 self.open_ledger(&channel)
             }
@@ -156,8 +157,7 @@ impl Manager {
 
     fn try_join(&self, file: JoinFile) -> Result<Arc<ChainSupport>, JoinError> {
         let JoinFile { channel, block } = file;
-        let block = block.map_err(JoinError::InvalidBlock)?;
-        let join = CheckedJoin::check(block, &self.node, SystemTime::now())?;
+        let join = CheckedJoin::check(block?, &self.node, SystemTime::now())?;
         self.join_ledger(&channel, &join)
     }
 
@@ -195,8 +195,7 @@ fn log_index(state: &IndexState) {
             tracing::warn!(target: LOGGER, "the block index was rebuilt from the blocks: {reason}");
         }
         IndexState::InMemory { reason } => {
-            tracing::warn!(target: LOGGER, "the block index is kept in memory only, so each start reads all blocks: \
-                                            {reason}");
+            tracing::warn!(target: LOGGER, "the block index is kept in memory only, so all blocks are read on every startup: {reason}");
         }
     }
 }
@@ -209,7 +208,7 @@ fn open_ledgers(
     retry_while_locked(open, |error| matches!(error, FactoryError::Locked { .. }))
 }
 
-/// Tries again for a while: a process that was stopped a moment ago may still have the lock.
+/// Retries for a limited time, because a process that was just stopped may still hold the lock.
 pub(crate) fn retry_while_locked<T, E>(
     open: impl Fn() -> Result<T, E>,
     is_locked: impl Fn(&E) -> bool,
@@ -217,7 +216,7 @@ pub(crate) fn retry_while_locked<T, E>(
     let began = Instant::now();
     loop {
         match open() {
-            Err(error) if is_locked(&error) && began.elapsed() < LOCK_TIME_MAX => {
+            Err(error) if is_locked(&error) && began.elapsed() < LOCK_TIMEOUT => {
                 std::thread::sleep(LOCK_PAUSE);
             }
             opened => return opened,

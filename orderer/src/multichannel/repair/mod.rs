@@ -1,16 +1,16 @@
-//! Replaces blocks that cannot be read by those of the archive or of other orderers, while their channels go on.
+//! Replaces unreadable blocks with copies from the archive or other orderers, while the channels keep running.
 //!
 //! ```text
 //! readers, start, `check` ── DamagedBlocks ──> RepairTask ── gap ──> ClusterServices::fetch_gap ── verified blocks ──┐
 //!                                                  └──> ledger::SegmentRepair <── GapFiller ────────────────────────┘
 //! ```
 //!
-//! One thread does this for all channels of a node, one file after another, so it costs little.
+//! A single thread repairs all channels of a node, one file at a time, which keeps the overhead low.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `check` | reads all blocks slowly, to find damage before a reader does |
-//! | `filler` | the ledger as the fetch of a gap sees it |
+//! | `check` | slowly scans all blocks to detect corruption early |
+//! | `filler` | the ledger view used to fetch a gap |
 
 mod check;
 mod filler;
@@ -28,6 +28,7 @@ use super::chain_support::ChainSupport;
 use super::channel_ledger::ChannelLedger;
 use super::cluster_services::ClusterServices;
 use super::damage::{DamagedBlocks, RepairSignal};
+use super::error::RepairError;
 use super::view::View;
 use super::{LOGGER, Manager};
 use crate::cluster::catchup::Tip;
@@ -35,18 +36,17 @@ use crate::cluster::catchup::verifier::Anchor;
 use check::BlockCheck;
 pub(super) use filler::GapFetch;
 
-/// When a repair that has failed is tried again, unless a reader asks for the block before. The pause doubles each time, since
-/// a try may copy a whole file.
+/// Delay before a failed repair is retried, unless a reader requests the block sooner. The delay doubles each time,
+/// since an attempt may copy a whole file.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_mins(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_hours(1);
 /// How long repairs of one channel may fail before the other channels have their turn.
-const FAILURES_TIME_MAX: Duration = Duration::from_secs(10);
-const NO_OTHERS: &str = "no other node has the channel";
-/// How often the thread checks whether the node has ended.
+const FAILURE_TIME_BUDGET: Duration = Duration::from_secs(10);
+/// How often the thread checks whether the node has shut down.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Repairs blocks until the channels are dropped, and reads `check_rate` bytes of them a second to find damage; 0: none.
-/// Must be called within a `tokio` runtime. Uses a thread: a disk that hangs must block nothing else.
+/// Repairs blocks until the channels are dropped, and scans `check_rate` bytes per second for corruption (0 disables
+/// the scan). Must be called within a `tokio` runtime. Uses a dedicated thread so that a hung disk blocks nothing else.
 pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     let task = RepairTask {
         signal: manager.node().damage.clone(),
@@ -56,12 +56,12 @@ pub fn start(manager: &Arc<Manager>, check_rate: u64) {
     let check = BlockCheck::new(check_rate);
     let work = move || task.run(check);
     if let Err(error) = Task::permanent("repair").spawn_thread(work) {
-        tracing::warn!(target: LOGGER, "damaged blocks are not repaired: no thread could start: {error}");
+        tracing::warn!(target: LOGGER, "cannot spawn the repair thread, so corrupt blocks will not be repaired: {error}");
     }
 }
 
 struct RepairTask {
-    /// Weak: the end of the node waits until the Manager is dropped.
+    /// Weak, because shutdown waits until the manager is dropped.
     manager: Weak<Manager>,
     signal: RepairSignal,
     runtime: Handle,
@@ -86,7 +86,7 @@ impl RepairTask {
         }
     }
 
-    /// False if something could not be repaired.
+    /// Repairs all channels. Returns false if any block could not be repaired.
     fn repair_all(&self) -> bool {
         let channels = self.manager.upgrade().map(|manager| manager.channels());
         let damaged = channels.iter().flat_map(|channels| channels.values());
@@ -99,7 +99,7 @@ impl RepairTask {
     }
 }
 
-/// What the repair of one channel needs. It does not keep the channel open: that may be removed meanwhile.
+/// The state needed to repair one channel. Does not keep the channel open, since it may be removed concurrently.
 struct ChannelRepair {
     view: Arc<View>,
     ledger: Weak<ChannelLedger>,
@@ -109,7 +109,7 @@ struct ChannelRepair {
 }
 
 impl ChannelRepair {
-    /// None if the channel has no damaged block.
+    /// Returns `None` if the channel has no corrupt block.
     fn of(channel: &ChainSupport, runtime: &Handle) -> Option<Self> {
         let view = channel.view()?;
         view.damage().next_except(&BTreeSet::new())?;
@@ -123,17 +123,17 @@ impl ChannelRepair {
         })
     }
 
-    /// False if a block is left.
+    /// Returns false if any block remains unrepaired.
     fn run(&self) -> bool {
         let channel = self.view.reader().channel();
-        repair_each(channel, self.view.damage(), FAILURES_TIME_MAX, |number| {
+        repair_each(channel, self.view.damage(), FAILURE_TIME_BUDGET, |number| {
             self.repair(number)
         })
     }
 
-    /// Replaces all blocks that cannot be read in the file of block `number`. Answers the first block of the file and the
-    /// one behind it.
-    fn repair(&self, number: BlockNumber) -> Result<(BlockNumber, BlockNumber), String> {
+    /// Replaces all unreadable blocks in the file that contains block `number`. Returns the file's first block and the
+    /// first block after the file.
+    fn repair(&self, number: BlockNumber) -> Result<(BlockNumber, BlockNumber), RepairError> {
         let reader = self.view.reader();
         if let Ok(_) | Err(ReadError::Pruned { .. }) = reader.check(number) {
             return Ok((number, number.next()));
@@ -142,30 +142,21 @@ impl ChannelRepair {
             return self.repair_kept(number).map(|()| (number, number.next()));
         }
         if self.others.is_none() && self.copy(number).is_none() {
-            return Err(NO_OTHERS.to_owned());
+            return Err(RepairError::NoOthers);
         }
-        let mut repair = self
-            .ledger()?
-            .begin_repair(number)
-            .map_err(|error| error.to_string())?;
+        let mut repair = self.ledger()?.begin_repair(number)?;
         let first = repair.next_number();
-        while let Some(gap) = repair.next_gap().map_err(|error| error.to_string())? {
+        while let Some(gap) = repair.next_gap()? {
             self.fill(&mut repair, gap)?;
         }
         let end = repair.next_number();
-        self.ledger()?
-            .finish_repair(repair)
-            .map_err(|error| error.to_string())?;
+        self.ledger()?.finish_repair(repair)?;
         Ok((first, end))
     }
 
-    /// Replaces one of the single blocks of a pruned chain.
-    fn repair_kept(&self, number: BlockNumber) -> Result<(), String> {
-        let replace = |block: &SealedBlock| {
-            self.ledger()?
-                .replace_kept(block)
-                .map_err(|error| error.to_string())
-        };
+    /// Replaces one of the individual blocks that pruning has retained.
+    fn repair_kept(&self, number: BlockNumber) -> Result<(), RepairError> {
+        let replace = |block: &SealedBlock| Ok(self.ledger()?.replace_kept(block)?);
         let gap = Gap {
             first: number,
             end: number.next(),
@@ -176,47 +167,48 @@ impl ChannelRepair {
         }
     }
 
-    /// This node's own copy of a block: in memory, the second one on disk, or in the archive.
+    /// Returns this node's own copy of a block, from memory, the backup copy on disk, or the archive.
     fn copy(&self, number: BlockNumber) -> Option<SealedBlock> {
         let archived = || self.view.retention().read(number, 1).pop();
         self.view.reader().copy(number).or_else(archived)
     }
 
-    fn ledger(&self) -> Result<Arc<ChannelLedger>, String> {
-        let stopped = || "the channel has stopped; restart the node".to_owned();
-        self.ledger.upgrade().ok_or_else(stopped)
+    fn ledger(&self) -> Result<Arc<ChannelLedger>, RepairError> {
+        self.ledger.upgrade().ok_or(RepairError::ChannelStopped)
     }
 
-    /// Of some blocks this node has another copy; the others come from other orderers.
-    fn fill(&self, repair: &mut SegmentRepair, gap: Gap) -> Result<(), String> {
+    /// Fills a gap from local copies where they exist, and otherwise from other orderers.
+    fn fill(&self, repair: &mut SegmentRepair, gap: Gap) -> Result<(), RepairError> {
         let reader = self.view.reader();
         while repair.next_number() < gap.end {
             let first = repair.next_number();
             if let Some(block) = self.copy(first) {
-                repair.fill(&block).map_err(|error| error.to_string())?;
+                repair.fill(&block)?;
                 continue;
             }
-            let mut behind = (first.0..gap.end.0).map(BlockNumber);
-            let end = behind
+            let mut following = (first.0..gap.end.0).map(BlockNumber);
+            let end = following
                 .find(|number| reader.copy(*number).is_some())
                 .unwrap_or(gap.end);
-            self.fetch(Gap { first, end }, |block| {
-                repair.fill(block).map_err(|error| error.to_string())
-            })?;
+            self.fetch(Gap { first, end }, |block| Ok(repair.fill(block)?))?;
         }
         Ok(())
     }
 
-    fn fetch(&self, gap: Gap, fill: impl FnMut(&SealedBlock) -> Result<(), String>) -> Result<(), String> {
-        let others = self.others.as_ref().ok_or(NO_OTHERS)?;
+    fn fetch(
+        &self,
+        gap: Gap,
+        fill: impl FnMut(&SealedBlock) -> Result<(), RepairError>,
+    ) -> Result<(), RepairError> {
+        let others = self.others.as_ref().ok_or(RepairError::NoOthers)?;
         let reader = self.view.reader();
         let through = BlockNumber(gap.end.0.saturating_sub(1));
-        // If the block behind cannot be read either, it is fetched later and must link to this one.
-        let behind = reader.get(gap.end).ok().flatten();
-        let anchor = behind.and_then(|behind| {
+        // If the next block is also unreadable, it is fetched later and must link to this one.
+        let following = reader.get(gap.end).ok().flatten();
+        let anchor = following.and_then(|following| {
             Some(Anchor {
                 number: through,
-                hash: behind.previous_hash()[..].try_into().ok()?,
+                hash: following.previous_hash()[..].try_into().ok()?,
             })
         });
         let after = match gap.first.0.checked_sub(1) {
@@ -235,15 +227,15 @@ impl ChannelRepair {
     }
 }
 
-/// Calls `repair` with one damaged block after another, until all are repaired or have failed, or failures have taken
-/// `time_max`. False if a block is left. Clients can ask for that as often as they like, so the same failure is logged once.
+/// Calls `repair` for each corrupt block until all are repaired or have failed, or failures have taken `time_max`.
+/// Returns false if any block remains. Clients can trigger repairs at will, so a repeated failure is logged only once.
 fn repair_each(
     channel: &ChannelId,
     damage: &DamagedBlocks,
     time_max: Duration,
-    mut repair: impl FnMut(BlockNumber) -> Result<(BlockNumber, BlockNumber), String>,
+    mut repair: impl FnMut(BlockNumber) -> Result<(BlockNumber, BlockNumber), RepairError>,
 ) -> bool {
-    let (began, known) = (Instant::now(), damage.trouble());
+    let (began, known) = (Instant::now(), damage.last_error());
     let (mut tried, mut failure) = (BTreeSet::new(), None);
     while let Some((number, reason)) = damage.next_except(&tried) {
         match repair(number) {
@@ -255,8 +247,8 @@ fn repair_each(
             }
             Err(error) => {
                 tried.insert(number);
-                if known.as_ref() != Some(&error) {
-                    tracing::error!(target: LOGGER, "channel {channel}: {reason}; it cannot be replaced: {error}");
+                if known != Some(error.to_string()) {
+                    tracing::error!(target: LOGGER, "channel {channel}: {reason}; the block cannot be replaced: {error}");
                 }
                 failure = Some((number, error));
                 if began.elapsed() >= time_max {
@@ -279,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failing_repairs_of_one_channel_end_in_time_and_each_block_has_its_turn() {
+    fn failing_repairs_time_out_and_rotate_through_blocks() {
         let channel = ChannelId::parse("ch").unwrap();
         let damage = DamagedBlocks::new(RepairSignal::default());
         for number in [3, 5, 9] {
@@ -292,14 +284,14 @@ mod tests {
         for _ in 0..4 {
             let is_done = repair_each(&channel, &damage, Duration::ZERO, |number| {
                 tried.push(number.0);
-                Err("nobody has it".to_owned())
+                Err(RepairError::NoOthers)
             });
             assert!(!is_done);
         }
         assert_eq!(tried, [3, 5, 9, 3]);
         let is_done = repair_each(&channel, &damage, Duration::MAX, |number| {
             if number.0 == 5 {
-                Err("nobody has it".to_owned())
+                Err(RepairError::NoOthers)
             } else {
                 Ok((number, number.next()))
             }

@@ -1,4 +1,4 @@
-//! Which segments of a channel may leave the disk.
+//! Decides which segments of a channel may be pruned.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use protos::BlockNumber;
 
 use crate::config::Window;
 
-/// A segment file as the disk describes it.
+/// A segment file and its file system metadata.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentFile {
     pub(super) segment: Segment,
     pub(super) bytes: u64,
-    /// Since it was last written to.
+    /// Time since the last write.
     pub(super) age: Duration,
 }
 
@@ -20,32 +20,32 @@ pub(super) struct SegmentFile {
 #[derive(Clone, Debug)]
 pub(super) struct Consenter {
     pub(super) address: String,
-    /// What it last reported; 0 if it never did.
+    /// The last reported height; 0 if none was reported.
     pub(super) height: u64,
     pub(super) answers: bool,
 }
 
-/// How many of the oldest `files` are outside of the window. The newest one never is.
+/// Returns how many of the oldest `files` are outside the window. The newest file is always inside the window.
 pub(super) fn outside(files: &[SegmentFile], window: Window) -> usize {
     let Some((newest, closed)) = files.split_last() else {
         return 0;
     };
-    let mut bytes_behind = newest.bytes;
-    // From the newest on: a repair makes a file look younger than those behind it.
+    let mut newer_bytes = newest.bytes;
+    // Search from the newest file, because a repair makes a file appear newer than its successors.
     let last = closed.iter().rposition(|file| {
         let is_outside = match window {
             Window::Time(time) => file.age >= time,
-            Window::Bytes(bytes) => bytes_behind >= bytes,
+            Window::Bytes(bytes) => newer_bytes >= bytes,
             Window::Blocks(blocks) => newest.segment.end.0 - file.segment.end.0 >= blocks,
         };
-        bytes_behind += file.bytes;
+        newer_bytes += file.bytes;
         is_outside
     });
     last.map_or(0, |last| last + 1)
 }
 
-/// How many of the `due` oldest `files` may go, and who keeps more from going. What a consenter lacks stays as long as it answers,
-/// and else for another window.
+/// Returns how many of the `due` oldest `files` may be pruned, and which consenters hold back the rest. Blocks that a
+/// consenter lacks are kept while it responds, and otherwise for one more window.
 pub(super) fn may_go(
     files: &[SegmentFile],
     due: usize,
@@ -69,10 +69,12 @@ pub(super) fn may_go(
 fn in_words(other: &Consenter, window: Window) -> String {
     let Consenter { address, height, .. } = other;
     if other.answers {
-        format!("{address} has only {height} blocks, and those that it lacks stay")
+        format!("{address} has only {height} blocks, so the blocks that it still needs are retained")
     } else {
         let limit = window.doubled();
-        format!("{address} does not answer, and blocks that it may lack stay within {limit}")
+        format!(
+            "{address} is not responding, so blocks that it may still need are retained, up to a limit of {limit}"
+        )
     }
 }
 
@@ -82,13 +84,13 @@ mod tests {
 
     /// Ten files of 10 blocks and 100 bytes, of which the oldest is 10 s old and the newest 1 s.
     fn files() -> Vec<SegmentFile> {
-        let file = |place: u64| SegmentFile {
+        let file = |index: u64| SegmentFile {
             segment: Segment {
-                first: BlockNumber(10 * place),
-                end: BlockNumber(10 * place + 10),
+                first: BlockNumber(10 * index),
+                end: BlockNumber(10 * index + 10),
             },
             bytes: 100,
-            age: Duration::from_secs(10 - place),
+            age: Duration::from_secs(10 - index),
         };
         (0..10).map(file).collect()
     }
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_window_stays_and_the_newest_file_always() {
+    fn window_and_newest_file_are_always_kept() {
         let seconds = |seconds| Window::Time(Duration::from_secs(seconds));
         for (window, count) in [
             (seconds(11), 0),
@@ -123,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_consenter_lacks_stays_while_it_answers_and_else_for_another_window() {
+    fn lagging_consenter_holds_back_pruning() {
         let may_go = |others: &[Consenter]| may_go(&files(), 8, Window::Blocks(20), others);
         assert_eq!(may_go(&[other(80, true), other(99, false)]), (8, None));
         let (count, named) = may_go(&[other(100, true), other(29, true)]);
@@ -131,7 +133,7 @@ mod tests {
         assert!(named.unwrap().starts_with("o2:7050 has only 29 blocks"));
         let (count, named) = may_go(&[other(29, false)]);
         assert_eq!(count, 6);
-        assert!(named.unwrap().starts_with("o2:7050 does not answer"));
+        assert!(named.unwrap().starts_with("o2:7050 is not responding"));
         assert_eq!(may_go(&[other(75, false)]).0, 7);
     }
 }

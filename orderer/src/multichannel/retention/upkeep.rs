@@ -1,4 +1,5 @@
-//! Keeps a channel's archive complete: writes new segments, restores lost objects, and accepts an archive for an operator.
+//! Keeps a channel's archive complete: writes new segments, restores lost objects, and accepts an archive at an
+//! operator's request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,18 +15,19 @@ use super::{PruneError, Pruning};
 use crate::cluster::catchup::Tip;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::multichannel::LOGGER;
+use crate::multichannel::error::RepairError;
 use crate::multichannel::repair::GapFetch;
 
-/// The delay after a failed restoration, which doubles each time. A try holds up the other channels for some seconds.
+/// The delay after a failed restore, which doubles each time. An attempt delays the other channels by a few seconds.
 const RESTORE_DELAY_FIRST: Duration = Duration::from_secs(1);
 const RESTORE_DELAY_MAX: Duration = Duration::from_mins(5);
 
 /// An archive that an operator has accepted, or may accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acceptance {
-    /// None if no archive is set.
+    /// The location of the archive, or `None` if no archive is configured.
     pub location: Option<String>,
-    /// The pruned blocks that it lacks.
+    /// The pruned blocks that are missing from the archive.
     pub missing: BlockRanges,
 }
 
@@ -39,18 +41,19 @@ pub(super) struct RestoreFailure {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RestoreError {
-    #[error("no other node has the channel")]
+    #[error("no other node serves this channel")]
     NoOthers,
     #[error("the hash of the block before block {0} is unknown")]
     NoLink(BlockNumber),
-    #[error("the other nodes do not send them: {0}")]
-    Fetch(String),
+    #[error("cannot fetch the blocks from other nodes: {0}")]
+    Fetch(#[source] RepairError),
     #[error(transparent)]
     Archive(#[from] ArchiveError),
 }
 
 impl Pruning {
-    /// Makes the configured archive the channel's as it is now, or only reports what that would give up. Performs blocking I/O.
+    /// Accepts the configured archive in its current state for this channel, or in a dry run reports which blocks would
+    /// be lost. Performs blocking I/O.
     pub fn accept_archive(self, is_dry_run: bool) -> Result<Acceptance, PruneError> {
         let (retention, reader) = (self.retention(), self.view.reader());
         let _work = retention
@@ -79,7 +82,7 @@ impl Pruning {
         Ok(Acceptance { location, missing })
     }
 
-    /// Lists the archive, checks that it is the channel's, and reads the objects again whose last read failed.
+    /// Lists the archive, checks that it belongs to the channel, and rereads any objects whose last read failed.
     pub(super) fn attach(&self, is_dry_run: bool) -> Result<(), ArchiveError> {
         let (retention, reader) = (self.retention(), self.view.reader());
         let Some(archive) = &retention.archive else {
@@ -95,8 +98,9 @@ impl Pruning {
             let channel = reader.channel();
             tracing::warn!(
                 target: LOGGER,
-                "channel {channel}: adopted an archive without {assumed}. That is expected after a join with --recent, or after \
-                 pruning without an archive; otherwise their objects are lost, and the node will not report or restore them"
+                "channel {channel}: adopted an archive that does not contain {assumed}. This is expected \
+                 after joining with --recent or pruning without an archive; otherwise the archived objects \
+                 were lost, and the node will not report or restore them"
             );
         }
         let mut faulty = archive.faulty();
@@ -191,9 +195,9 @@ impl Pruning {
         let mut restoration = archive.restore(lost, &hash);
         let fetched = fetch.run(|block| {
             if restoration.is_complete() {
-                return Err("the object is complete".to_owned());
+                return Err(RepairError::Ended);
             }
-            restoration.push(block).map_err(|error| error.to_string())
+            Ok(restoration.push(block)?)
         });
         if !restoration.is_complete() {
             fetched.map_err(RestoreError::Fetch)?;

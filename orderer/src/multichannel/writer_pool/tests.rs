@@ -5,11 +5,11 @@ use super::*;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Takes its results from a list, and says when it ran.
+/// Returns scripted results and reports each run.
 struct Scripted {
     name: &'static str,
     runs: Mutex<VecDeque<NextRun>>,
-    said: mpsc::Sender<&'static str>,
+    ran_tx: mpsc::Sender<&'static str>,
     running: AtomicUsize,
 }
 
@@ -22,21 +22,21 @@ impl Work for Scripted {
         );
         let next = self.runs.lock().pop_front().unwrap_or(NextRun::Idle);
         self.running.fetch_sub(1, Ordering::SeqCst);
-        let _ = self.said.send(self.name);
+        let _ = self.ran_tx.send(self.name);
         next
     }
 }
 
-fn scripted(name: &'static str, said: &mpsc::Sender<&'static str>, runs: &[NextRun]) -> Arc<dyn Work> {
+fn scripted(name: &'static str, ran_tx: &mpsc::Sender<&'static str>, runs: &[NextRun]) -> Arc<dyn Work> {
     Arc::new(Scripted {
         name,
         runs: Mutex::new(runs.iter().copied().collect()),
-        said: said.clone(),
+        ran_tx: ran_tx.clone(),
         running: AtomicUsize::new(0),
     })
 }
 
-/// Hangs until it is let go.
+/// Blocks until released.
 struct Hung(Mutex<mpsc::Receiver<()>>);
 
 impl Work for Hung {
@@ -47,37 +47,37 @@ impl Work for Hung {
 }
 
 #[test]
-fn a_channel_that_hangs_keeps_one_thread_and_the_others_go_on() {
+fn hung_channel_occupies_only_one_thread() {
     let pool = WriterPool::default();
-    let (let_go, hung) = mpsc::channel();
+    let (release, hung) = mpsc::channel();
     pool.schedule(Arc::new(Hung(Mutex::new(hung)))).unwrap();
-    let (said, heard) = mpsc::channel();
+    let (ran_tx, ran_rx) = mpsc::channel();
     for _ in 0..100 {
-        pool.schedule(scripted("other", &said, &[NextRun::Again, NextRun::Idle]))
+        pool.schedule(scripted("other", &ran_tx, &[NextRun::Again, NextRun::Idle]))
             .unwrap();
     }
     for _ in 0..200 {
-        heard.recv_timeout(WAIT_MAX).unwrap();
+        ran_rx.recv_timeout(WAIT_MAX).unwrap();
     }
     assert!(pool.threads() <= THREADS_MAX);
-    let_go.send(()).unwrap();
+    release.send(()).unwrap();
 }
 
 #[test]
-fn a_channel_that_must_wait_comes_back_and_blocks_no_thread() {
+fn paused_channel_resumes_without_blocking_a_thread() {
     let pool = WriterPool::default();
-    let (said, heard) = mpsc::channel();
+    let (ran_tx, ran_rx) = mpsc::channel();
     let pause = NextRun::After(Duration::from_millis(30));
     for _ in 0..2 * THREADS_MAX {
-        pool.schedule(scripted("waits", &said, &[pause])).unwrap();
+        pool.schedule(scripted("waits", &ran_tx, &[pause])).unwrap();
     }
     let first: Vec<_> = (0..2 * THREADS_MAX)
-        .map(|_| heard.recv_timeout(WAIT_MAX).unwrap())
+        .map(|_| ran_rx.recv_timeout(WAIT_MAX).unwrap())
         .collect();
     assert_eq!(first, vec!["waits"; 2 * THREADS_MAX]);
-    pool.schedule(scripted("goes on", &said, &[])).unwrap();
+    pool.schedule(scripted("goes on", &ran_tx, &[])).unwrap();
     let then: Vec<_> = (0..=2 * THREADS_MAX)
-        .map(|_| heard.recv_timeout(WAIT_MAX).unwrap())
+        .map(|_| ran_rx.recv_timeout(WAIT_MAX).unwrap())
         .collect();
     assert!(then.contains(&"goes on"), "{then:?}");
     assert_eq!(
@@ -87,12 +87,12 @@ fn a_channel_that_must_wait_comes_back_and_blocks_no_thread() {
 }
 
 #[test]
-fn few_channels_need_few_threads_which_end_with_the_pool() {
+fn threads_start_on_demand_and_exit_with_pool() {
     let pool = WriterPool::default();
-    let (said, heard) = mpsc::channel();
+    let (ran_tx, ran_rx) = mpsc::channel();
     for _ in 0..50 {
-        pool.schedule(scripted("one", &said, &[])).unwrap();
-        heard.recv_timeout(WAIT_MAX).unwrap();
+        pool.schedule(scripted("one", &ran_tx, &[])).unwrap();
+        ran_rx.recv_timeout(WAIT_MAX).unwrap();
         std::thread::sleep(Duration::from_millis(1)); // until it waits again
     }
     assert!(pool.threads() < THREADS_MAX, "{} threads", pool.threads());

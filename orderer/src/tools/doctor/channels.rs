@@ -1,11 +1,12 @@
-//! Checks this node's place in the configs in force of its channels.
+//! Checks this node's membership in the current config of each of its channels.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use client::config_change::certificate;
-use client::doctor::{Finding, channel, nodes};
+use client::consenters::RunningNodes;
+use client::diagnostics::{Code, Finding, channel, nodes};
 use client::operations::Reason;
 use client::status::NodeStatus;
 use configtx::Bundle;
@@ -18,21 +19,47 @@ use protos::wire::common::Block;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use sdk::Address;
-use sdk::participation::{AdminClient, BlockChoice};
+use sdk::participation::{AdminClient, AdminError, BlockChoice};
 use sdk::tls::{ClientCertificate, ClientTls, holds_for};
+use tokio::time::timeout;
 
 use super::{enrolment, running};
 use crate::cluster::key_mismatch_advice;
 use crate::config::{CertificatePair, Config, Listen, ServerTls};
 use crate::server::local_msp;
-use crate::tls::files;
+use crate::tls::{TlsError, files};
 
-/// Longest time for each answer of the running node.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+/// Timeout for each request to the running node.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Code of the warning about a key in the files that the node does not use yet.
 const NEW_KEY: &str = "new_key";
 
-/// Checks the channels of `blocks`, or else of the running node.
+/// Why a config or a listener of this node is not available.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AccessError {
+    #[error(transparent)]
+    File(#[from] std::io::Error),
+    #[error("cannot decode the block: {0}")]
+    Block(#[from] prost::DecodeError),
+    #[error("not a config block: {0}")]
+    Config(#[from] configtx::bundle::BundleError),
+    #[error(transparent)]
+    Sealed(#[from] protos::block::SealError),
+    #[error(transparent)]
+    Channel(#[from] protos::id::ChannelIdError),
+    #[error(transparent)]
+    Address(#[from] sdk::connection::AddressError),
+    #[error(transparent)]
+    TlsFile(#[from] TlsError),
+    #[error(transparent)]
+    Tls(#[from] sdk::tls::TlsError),
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    #[error("no response within {RESPONSE_TIMEOUT:?}")]
+    Timeout(#[from] tokio::time::error::Elapsed),
+}
+
+/// Checks the channels in `blocks`, or the channels of the running node if `blocks` is empty.
 pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding> {
     let mut status = NodeStatus::default();
     let (configs, mut findings) = if blocks.is_empty() {
@@ -41,7 +68,7 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
     } else {
         of_files(blocks)
     };
-    // With a new key the files are not what the node uses, and the warning has the next step.
+    // With a new key, the node is not using the files on disk, and the warning already gives the next step.
     let has_new_key = status.reasons.iter().any(|reason| reason.code == NEW_KEY);
     for bundle in &configs {
         if !has_new_key && !reports_refused_identity(&status, bundle) {
@@ -51,20 +78,22 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
             Ok(tls) => tls,
             Err(reason) => {
                 let place = format!("channel {}", bundle.channel_id());
-                let what = format!("its consenters cannot be dialled with this node's certificate: {reason}");
-                let next =
-                    "mend General.Cluster.ClientCertificate and ClientPrivateKey, or General.TLS, first";
-                findings.push(Finding::problem(place, what, next));
+                let what = format!(
+                    "cannot connect to the channel's consenters with this node's certificate: {reason}"
+                );
+                findings.push(Finding::problem(Code::ClientCertificateUnusable, place, what));
                 continue;
             }
         };
-        findings.extend(channel::findings(bundle, &tls, SystemTime::now()).await);
+        findings
+            .extend(channel::findings(bundle, &tls, SystemTime::now(), &[], &RunningNodes::default()).await);
     }
     findings.extend(of_process(&status));
     findings
 }
 
-/// What only the running node knows of itself: its settings may differ from the file, and its devices may fail.
+/// Returns the findings that only the running node can report: its settings may differ from the file, and its devices
+/// may fail.
 fn of_process(status: &NodeStatus) -> impl Iterator<Item = Finding> {
     let is_own = |reason: &&Reason| {
         [NEW_KEY, "disk_full", "disk_hangs", "hsm_failing"].contains(&reason.code.as_str())
@@ -87,40 +116,43 @@ fn of_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {
         match read_config(file) {
             Ok(bundle) => configs.push(bundle),
             Err(reason) => {
-                let next =
-                    "fetch one: ordain channel fetch CHANNEL config -o FILE, from any node that orders it";
-                findings.push(Finding::problem(file.display().to_string(), reason, next));
+                let next = "fetch a config block from any of the channel's orderers: ordain channel fetch CHANNEL \
+                     config -o FILE";
+                findings.push(
+                    Finding::problem(
+                        Code::ConfigUnavailable,
+                        file.display().to_string(),
+                        reason.to_string(),
+                    )
+                    .with_next(next),
+                );
             }
         }
     }
     (configs, findings)
 }
 
-fn read_config(file: &Path) -> Result<Bundle, String> {
-    let bytes = fs::read(file).map_err(|error| error.to_string())?;
-    let block = Block::decode(bytes.as_slice()).map_err(|error| format!("no block: {error}"))?;
-    Bundle::from_block(&block).map_err(|error| format!("no config block: {error}"))
+fn read_config(file: &Path) -> Result<Bundle, AccessError> {
+    let block = Block::decode(fs::read(file)?.as_slice())?;
+    Ok(Bundle::from_block(&block)?)
 }
 
 /// The configs of the running node's channels, from its admin listener.
 async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<Finding>) {
-    let place = format!("admin listener {}", config.admin.listen);
-    let unseen = |reason: String| {
-        let what = format!("the channels of this node were not looked at: {reason}");
-        let next = "start the node and run this again; or give config blocks of another node with --block";
-        vec![Finding::warning(&place, what, next)]
+    let listing = async {
+        let admin = admin(config)?;
+        let list = timeout(RESPONSE_TIMEOUT, admin.list()).await??;
+        Ok::<_, AccessError>((admin, list))
     };
-    let admin = match admin(config) {
-        Ok(admin) => admin,
-        Err(reason) => return (Vec::new(), unseen(reason)),
-    };
-    let list = match tokio::time::timeout(ANSWER_TIME_MAX, admin.list()).await {
-        Ok(Ok(list)) => list,
-        Ok(Err(error)) => return (Vec::new(), unseen(error.to_string())),
-        Err(_) => {
+    let (admin, list) = match listing.await {
+        Ok(listed) => listed,
+        Err(error) => {
+            let place = format!("admin listener {}", config.admin.listen);
+            let what = format!("cannot check this node's channels: {error}");
+            let next = "start the node and run this command again, or pass config blocks from another node with --block";
             return (
                 Vec::new(),
-                unseen(format!("no answer within {ANSWER_TIME_MAX:?}")),
+                vec![Finding::warning(Code::AdminUnreachable, place, what).with_next(next)],
             );
         }
     };
@@ -137,7 +169,7 @@ async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<F
         match config_of(&admin, &entry.name).await {
             Ok(bundle) => configs.push(bundle),
             Err(reason) if problems.is_empty() => findings.push(without_config(&entry.name, &reason)),
-            // What is wrong with the channel explains it.
+            // The channel's own problems explain the error.
             Err(_) => {}
         }
         findings.extend(problems);
@@ -145,46 +177,44 @@ async fn of_running(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<F
     (configs, findings)
 }
 
-fn without_config(name: &str, reason: &str) -> Finding {
+fn without_config(name: &str, reason: &AccessError) -> Finding {
     let next = format!(
-        "fetch its config from a node that orders it (ordain channel fetch {name} config), and give it with --block"
+        "fetch the config from one of the channel's orderers (ordain channel fetch {name} config), and pass \
+         it with --block"
     );
     Finding::warning(
+        Code::ConfigUnavailable,
         format!("channel {name}"),
-        format!("its config was not looked at: {reason}"),
-        next,
+        format!("cannot check the channel's config: {reason}"),
     )
+    .with_next(next)
 }
 
-async fn config_of(admin: &AdminClient, name: &str) -> Result<Bundle, String> {
-    let channel = ChannelId::parse(name).map_err(|error| error.to_string())?;
+async fn config_of(admin: &AdminClient, name: &str) -> Result<Bundle, AccessError> {
+    let channel = ChannelId::parse(name)?;
     let fetching = admin.block(&channel, BlockChoice::Config);
-    let block = tokio::time::timeout(ANSWER_TIME_MAX, fetching)
-        .await
-        .map_err(|_| format!("no answer within {ANSWER_TIME_MAX:?}"))?
-        .map_err(|error| error.to_string())?;
-    let block = block.decode().map_err(|error| error.to_string())?;
-    Bundle::from_block(&block).map_err(|error| error.to_string())
+    let block = timeout(RESPONSE_TIMEOUT, fetching).await??;
+    Ok(Bundle::from_block(&block.decode()?)?)
 }
 
-pub(super) fn admin(config: &Config) -> Result<AdminClient, String> {
+pub(super) fn admin(config: &Config) -> Result<AdminClient, AccessError> {
     let (address, tls) = own_listener(&config.admin.listen, config.admin.tls.as_ref())?;
-    AdminClient::new(&address, tls.as_ref()).map_err(|error| error.to_string())
+    Ok(AdminClient::new(&address, tls.as_ref())?)
 }
 
-/// How to call a listener of this node. Its own certificate belongs to the orderer organisation, which the listener usually
-/// admits.
+/// Returns the address and TLS settings for calling one of this node's listeners. The listener's own certificate
+/// belongs to the orderer organisation, which the listener usually admits.
 pub(super) fn own_listener(
     listen: &Listen,
     tls: Option<&ServerTls>,
-) -> Result<(Address, Option<ClientTls>), String> {
-    let address: Address = dialled(listen).parse().map_err(|error| format!("{error}"))?;
+) -> Result<(Address, Option<ClientTls>), AccessError> {
+    let address: Address = dialled(listen).parse()?;
     let Some(tls) = tls else {
         return Ok((address, None));
     };
     let mut authorities = Vec::new();
     for file in tls.root_cas.iter().chain(&tls.client_root_cas) {
-        let found = files::certificates(file).map_err(|error| error.to_string())?;
+        let found = files::certificates(file)?;
         authorities.extend(found.iter().map(|der| der.to_vec()));
     }
     let own = CertificatePair {
@@ -194,7 +224,7 @@ pub(super) fn own_listener(
     Ok((address, Some(client_tls(Some(&own), &authorities)?)))
 }
 
-/// An address to call: a listener on all interfaces has none itself.
+/// Returns the address to dial, using loopback for a listener on all interfaces.
 fn dialled(listen: &Listen) -> String {
     if matches!(listen.host.as_str(), "" | "0.0.0.0" | "::") {
         format!("127.0.0.1:{}", listen.port)
@@ -203,14 +233,18 @@ fn dialled(listen: &Listen) -> String {
     }
 }
 
-/// TLS as in this node's calls to other orderers.
-fn own_tls(config: &Config, authorities: &[Vec<u8>]) -> Result<ClientTls, String> {
+/// Returns the TLS settings that this node uses to call other orderers.
+fn own_tls(config: &Config, authorities: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
     client_tls(config.general.cluster.client.as_ref(), authorities)
 }
 
-fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result<ClientTls, String> {
-    let read =
-        |file: &Path| fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()));
+fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
+    let read = |file: &Path| {
+        fs::read(file).map_err(|source| TlsError::Unreadable {
+            file: file.to_owned(),
+            source,
+        })
+    };
     let pair = match pair {
         Some(pair) => Some((read(&pair.certificate)?, read(&pair.private_key)?)),
         None => None,
@@ -219,10 +253,10 @@ fn client_tls(pair: Option<&CertificatePair>, authorities: &[Vec<u8>]) -> Result
         .as_ref()
         .map(|(certificate, key)| ClientCertificate { certificate, key });
     let authorities = authorities.iter().map(Vec::as_slice);
-    ClientTls::for_authorities(authorities, shown).map_err(|error| error.to_string())
+    Ok(ClientTls::for_authorities(authorities, shown)?)
 }
 
-/// Whether the config knows this node, and others accept what it signs.
+/// Checks that the config lists this node and that other nodes accept its signatures.
 fn own_standing(config: &Config, bundle: &Bundle) -> Vec<Finding> {
     let place = format!("this node in {}", bundle.channel_id());
     let members = consenters(None).members(bundle, &ConsenterMetadata::default());
@@ -235,19 +269,18 @@ fn own_standing(config: &Config, bundle: &Bundle) -> Vec<Finding> {
     found.into_iter().flatten().collect()
 }
 
-/// Whether others accept this node's signatures. Faults of the identity itself are found by the check of the settings.
+/// Checks whether other nodes accept this node's signatures. Errors in the identity itself are reported by the settings
+/// check.
 fn own_signature(config: &Config, bundle: &Bundle) -> Option<Finding> {
     let identity = local_msp::load(&config.general).ok()?;
     let error = accepts_signer(bundle, &identity).err()?;
     let place = format!("this node in {}", bundle.channel_id());
     let (subject, msp_id) = (identity.certificate().subject(), identity.msp_id());
-    let what = format!("nobody will take the blocks that it signs, as {subject} of {msp_id}: {error}");
-    let next = "set General.LocalMSPID and LocalMSPDir to those of an orderer organisation of the channel; if it is a \
-                new one, tell the channel first: ordain config add-org orderer";
-    Some(Finding::problem(place, what, next))
+    let what = format!("blocks that this node signs as {subject} of {msp_id} will be rejected: {error}");
+    Some(Finding::problem(Code::SignerRejected, place, what))
 }
 
-/// Whether `members` have this node's TLS certificates; none on channels without members.
+/// Checks whether `members` lists this node's TLS certificates. Returns `None` if the channel has no members.
 fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Finding> {
     if members.is_empty() {
         return None;
@@ -268,27 +301,27 @@ fn own_place(config: &Config, place: String, members: &[Member]) -> Option<Findi
         is(&member.client_tls_cert, &client),
     ) {
         (true, true) => {
-            let what = format!("it is the consenter {address}, with the certificates that the config has");
+            let what = format!("this node is consenter {address}, and its certificates match the config");
             return Some(Finding::ok(place, what));
         }
         (false, _) => "server",
         (true, false) => "client",
     };
     let what = format!(
-        "it is the consenter {address}, but the config has another {wrong} TLS certificate for it: other orderers \
-         refuse it"
+        "this node is consenter {address}, but the config lists a different {wrong} TLS certificate for it, \
+         so other orderers reject it"
     );
-    Some(Finding::problem(
-        place,
-        what,
-        key_mismatch_advice(&address, members.len()),
-    ))
+    Some(
+        Finding::problem(Code::ConsenterKeyMismatch, place, what)
+            .with_next(key_mismatch_advice(&address, members.len())),
+    )
 }
 
-/// No consenter has this node's keys. If one has its port, the certificate was replaced.
+/// Diagnoses the case in which no consenter has this node's keys. If a consenter has this node's address, the
+/// certificate was replaced.
 fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
     let Some(member) = at_own_address(config, members) else {
-        let what = "it is none of the consenters, so it follows";
+        let what = "this node is not a consenter, so it is a follower";
         return Finding::ok(place, what);
     };
     let own = own_certificate(config);
@@ -298,13 +331,15 @@ fn nowhere(config: &Config, place: String, members: &[Member]) -> Finding {
         certificate::line(&member.server_tls_cert),
     );
     let what = format!(
-        "the config has another key for {address}, which looks like this node: with these files it only follows, and \
-         other orderers refuse it\nthis node: {own}\nin config: {expected}"
+        "the config lists a different key for {address}, which appears to be this node: with its current \
+         certificate the node cannot vote, and other orderers reject it\nthis node: {own}\nin config: \
+         {expected}"
     );
-    Finding::problem(place, what, key_mismatch_advice(&address, members.len()))
+    Finding::problem(Code::ConsenterKeyMismatch, place, what)
+        .with_next(key_mismatch_advice(&address, members.len()))
 }
 
-/// The member that other orderers reach where this node listens.
+/// Returns the member whose address matches this node's listener.
 pub(super) fn at_own_address<'a>(config: &Config, members: &'a [Member]) -> Option<&'a Member> {
     let general = &config.general;
     let listener = general.cluster.listener.as_ref();
@@ -317,7 +352,7 @@ pub(super) fn at_own_address<'a>(config: &Config, members: &'a [Member]) -> Opti
     })
 }
 
-/// The TLS certificate that this node shows other orderers; empty if it cannot be read.
+/// Returns the TLS certificate that this node presents to other orderers; empty if it cannot be read.
 fn own_certificate(config: &Config) -> Vec<u8> {
     let file = config.general.cluster_server_certificate();
     file.map(|file| fs::read(file).unwrap_or_default())

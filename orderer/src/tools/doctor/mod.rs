@@ -1,25 +1,23 @@
-//! `orderer doctor`: what is wrong with this node, seen from its own machine, and what to do next.
+//! `orderer doctor`: diagnoses this node from its own machine and suggests fixes.
 //!
 //! ```text
 //! config check ──> settings, files, keys, folders, dates ──┐
-//! ports ─────────> who has them ──────────────────────────┼──> client::doctor::Diagnosis
-//! running ───────> what the node says of its channels ─────┤
-//! channels ──────> configs in force, from the running node │
+//! ports ─────────> their owners ──────────────────────────┼──> client::diagnostics::Diagnosis
+//! running ───────> channel status from the node ───────────┤
+//! channels ──────> current configs, from the running node  │
 //!     ├─> own certificate against them ───────────────────┤
-//!     └─> client::doctor::channel: the other consenters ──┘
+//!     └─> diagnostics::channel: the other consenters ─────┘
 //! ```
 //!
 //! | module | holds |
 //! |---|---|
-//! | `advice` | advice for findings of the check of the settings |
 //! | `ports` | the process that listens on a port |
-//! | `running` | what the running node says of its channels |
-//! | `channels` | configs in force, and this node's place in them |
-//! | `enrolment` | its place in BFT channels |
+//! | `running` | channel status reported by the running node |
+//! | `channels` | current configs, and this node's membership in them |
+//! | `enrolment` | this node's membership in BFT channels |
 //!
-//! Why there is one here and one in `ordain`: `docs/adr/020-two-doctors.md`. Nothing is made or changed.
+//! `docs/adr/020-two-doctors.md` explains why `ordain` has a separate doctor. This command changes nothing.
 
-mod advice;
 mod channels;
 mod enrolment;
 mod ports;
@@ -29,42 +27,44 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use client::doctor::{Diagnosis, Finding};
+use client::diagnostics::{Code, Diagnosis, Finding};
 
+use super::config_check;
 use crate::config::{Config, Environment, locate};
-use crate::config_check;
 
 /// Exit status for problems and warnings.
 const FOUND: u8 = 2;
 
-const TEACHING: &str = "\
-What it does: everything that orderer config check does, and then: who has the node's ports; what the running node says is
-wrong with its channels; the config in force of each channel; whether this node's certificates are those that the
-configs have for it; and every other consenter, dialled with this node's certificate. Each finding says what, where, and
-what to do next, the worst first. Nothing is made or changed. Run it as the user the node runs as.
+const AFTER_HELP: &str = "\
+Runs all checks of orderer config check, then checks: which processes use the node's ports; the channel problems
+that the running node reports; the current config of each channel; whether this node's certificates match those in
+the configs; and whether every other consenter can be reached with this node's certificate.
+Each finding gives the problem, its location and the next step, most severe first. The command changes nothing. Run
+it as the same user as the node.
 
 Examples:
-  orderer doctor                                         the file that a start would find
+  orderer doctor                                         use the file that the node would use
   FABRIC_CFG_PATH=/etc/my-node orderer doctor
-  orderer doctor --block mychannel.block                 the node does not start: the config from another node's
+  orderer doctor --block mychannel.block                 if the node does not start, use another node's config from
                                                          ordain channel fetch mychannel config -o mychannel.block
   orderer doctor --json | jq '.findings[] | select(.severity != \"ok\")'
 
-Exit status: 0 nothing wrong; 1 the command line; 2 problems or warnings. From outside, for a whole cluster: ordain doctor.";
+Exit status: 0 no problems; 1 invalid command line; 2 problems or warnings.
+To diagnose a whole cluster remotely, use ordain doctor.";
 
-/// What to look at.
+/// Arguments of `orderer doctor`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = TEACHING)]
+#[command(after_help = AFTER_HELP)]
 pub struct Arguments {
-    /// A config block of a channel, in place of asking the running node; may be repeated
+    /// Use this channel config block instead of querying the running node; may be repeated
     #[arg(long, value_name = "FILE")]
     block: Vec<PathBuf>,
-    /// Print one JSON object, for programs
+    /// Print the result as a JSON object
     #[arg(long)]
     json: bool,
 }
 
-/// The exit status tells whether there are findings.
+/// Runs the diagnosis. The exit status indicates whether there are findings.
 pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
     let diagnosis = Diagnosis {
         findings: examine(arguments, environment),
@@ -72,7 +72,7 @@ pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
     let text = if arguments.json {
         serde_json::to_string(&diagnosis).unwrap_or_default() + "\n"
     } else {
-        diagnosis.text()
+        diagnosis.text(false)
     };
     // Fails if the reader has closed the pipe.
     let _ = std::io::stdout().write_all(text.as_bytes());
@@ -85,7 +85,9 @@ pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
 
 fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
     let checked = config_check::check(environment);
-    let mut findings: Vec<Finding> = checked.findings().iter().filter_map(advice::of).collect();
+    let mut findings = checked.findings().to_vec();
+    // The `ports` module reports ports in use, together with the process that uses them.
+    findings.retain(|finding| finding.code != Code::PortInUse);
     let config = locate(environment).and_then(|file| Config::read(&file, environment));
     // The fault was reported above.
     let Ok(config) = config else {
@@ -96,9 +98,9 @@ fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
     match runtime {
         Ok(runtime) => findings.extend(runtime.block_on(channels::findings(&config, &arguments.block))),
         Err(error) => findings.push(Finding::problem(
+            Code::ResourceLimit,
             "this machine",
-            format!("nothing can be dialled: {error}"),
-            "see the limits of this user: ulimit -a",
+            format!("cannot open network connections: {error}"),
         )),
     }
     findings

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{TcpListener, ToSocketAddrs as _};
 
-use client::doctor::Finding;
+use client::diagnostics::{Code, Finding};
 
 use crate::config::{Config, Listen};
+use crate::tools::config_check::places;
+use crate::tools::config_check::trials::all_listeners;
 
 /// Process name of a running node.
 const OWN_NAME: &str = "orderer";
@@ -21,52 +22,41 @@ struct ListeningProcess {
 
 /// A finding for each listener whose port is taken.
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
-    let general = &config.general;
-    let cluster = general.cluster.listener.as_ref();
-    let listeners = [
-        ("general", Some(&general.listen)),
-        ("cluster", cluster.map(|listener| &listener.listen)),
-        ("admin", Some(&config.admin.listen)),
-        ("operations", Some(&config.operations.listen)),
-    ];
-    let listeners = listeners
+    let listeners = all_listeners(config)
         .into_iter()
-        .filter_map(|(name, listen)| Some((name, listen?)));
+        .filter(|listener| is_taken(listener.listen));
     listeners
-        .filter(|(_, listen)| is_taken(listen))
-        .map(|(name, listen)| taken(name, listen, holder(listen.port).as_ref()))
+        .map(|listener| {
+            taken(
+                listener.name,
+                listener.listen,
+                holder(listener.listen.port).as_ref(),
+            )
+        })
         .collect()
 }
 
 fn is_taken(listen: &Listen) -> bool {
-    let address = listen
-        .target()
-        .to_socket_addrs()
-        .ok()
-        .and_then(|mut found| found.next());
-    address.is_some_and(|address| {
-        TcpListener::bind(address).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
-    })
+    places::address("", listen).code == Code::PortInUse
 }
 
 fn taken(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Finding {
     let place = format!("{name} listener {listen}");
     match holder {
         Some(ListeningProcess { id, name }) if name == OWN_NAME => {
-            Finding::ok(place, format!("process {id} ({name}) listens there"))
+            Finding::ok(place, format!("process {id} ({name}) is listening on this port"))
         }
         Some(ListeningProcess { id, name: other }) => {
-            let what = format!("process {id} ({other}) has the port, and it is no orderer");
-            let next = "end that process, or give the node another port";
-            Finding::problem(place, what, next)
+            let what = format!("the port is in use by process {id} ({other}), which is not an orderer");
+            Finding::problem(Code::PortInUse, place, what)
         }
         None => {
-            let what = "somebody has the port, and this user may not see who";
+            let what = "the port is in use by a process that the current user cannot inspect";
             let next = format!(
-                "run this as the node's user or as root, or: ss -ltnp 'sport = :{}'",
+                "run this command as the node's user or as root, or find the process with: ss -ltnp 'sport = :{}'",
                 listen.port
             );
-            Finding::warning(place, what, next)
+            Finding::warning(Code::PortInUse, place, what).with_next(next)
         }
     }
 }
@@ -116,6 +106,8 @@ fn listening(table: &str, port: u16) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
 
     #[test]
@@ -133,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_of_another_program_is_a_problem_and_our_own_is_none() {
+    fn port_is_problem_only_if_another_program_uses_it() {
         let listen = Listen {
             host: "127.0.0.1".to_owned(),
             port: 7050,
@@ -145,7 +137,7 @@ mod tests {
         let finding = taken("general", &listen, Some(&by("nginx")));
         assert_eq!(
             finding.what,
-            "process 7 (nginx) has the port, and it is no orderer"
+            "the port is in use by process 7 (nginx), which is not an orderer"
         );
         assert_eq!(taken("general", &listen, Some(&by("orderer"))).next, None);
         assert!(taken("general", &listen, None).next.unwrap().contains("ss -ltnp"));

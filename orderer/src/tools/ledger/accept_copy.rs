@@ -1,4 +1,5 @@
-//! `orderer ledger accept-copy`: an operator vouches for a data folder that was moved or restored, or that has lost BFT logs.
+//! `orderer ledger accept-copy`: lets an operator approve a data folder that was moved or restored, or that has lost
+//! BFT logs.
 
 use std::error::Error;
 
@@ -14,27 +15,27 @@ use super::members::OwnKey;
 use crate::multichannel::consenters::StoppedLogs;
 use crate::server::foreign;
 
-pub(super) const TEACHING: &str = "\
-A node votes only on the data folder that it has written itself. On a copy of it (cp, rsync, tar, a restored backup) it
-only follows: an old copy has forgotten votes and blocks, and could undo what was committed. This command makes the copy
-count as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or
+pub(super) const AFTER_HELP: &str = "\
+A node votes only when it runs from its original data folder. If the folder is a copy (cp, rsync, tar, a restored backup),
+voting is disabled: an old copy lacks recent votes and blocks, and could undo committed blocks. This command accepts the copy
+as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or
 incomplete.
 
 DANGER: committed envelopes are lost if the copy is old. Use the command only if the node was stopped when the folder was
-copied, and has not run since. If all members are restored, their copies must be from one time at which all were stopped.
-On a Raft channel, in doubt or if the other members run, remove this node from the consenters and add it again instead.
+copied, and has not run since. If all members are restored, their copies must have been taken while all were stopped.
+On a Raft channel, if in doubt or if other members are running, remove this node from the consenters and add it again instead.
 
-A BFT member needs the command only if the others have no quorum without it; otherwise it recovers as they order blocks.
-First let all members run until they have the same height. The member may then contradict a vote that it has forgotten, so it
+A BFT member needs the command only if there is no quorum without it; otherwise it recovers as new blocks are ordered.
+First run all members until they reach the same height. The member may then contradict a vote that it has forgotten, so it
 counts as faulty until two more blocks are ordered.
 
 Examples:
   orderer ledger accept-copy
   orderer ledger accept-copy --config /etc/ordain/orderer.yaml
 
-Exit status: 0 done, or nothing to do; 1 invalid command line, the node runs, or something cannot be read or written.";
+Exit status: 0 done, or nothing to do; 1 invalid command line, the node is running, or an I/O error occurred.";
 
-/// What `orderer ledger accept-copy` can be told.
+/// Arguments of `orderer ledger accept-copy`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
     #[command(flatten)]
@@ -46,18 +47,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = folder.settings("accept-copy")?;
     foreign::refuse(config).map_err(Failure::new)?;
     folder.check()?;
-    let usage = folder.look()?; // keeps the node from starting meanwhile
+    let usage = folder.try_lock()?; // keeps the node from starting meanwhile
     if usage.is_running() {
-        let what = format!("a node runs on {}", folder.location.display());
-        return Err(Failure::new(what).hint("stop it, then run the command again"));
+        let what = format!("a node is running on {}", folder.location.display());
+        return Err(Failure::new(what).hint("stop the node, then run the command again"));
     }
-    // From here on the lock of the logs does that.
+    // From here on, the lock on the logs prevents the node from starting.
     let logs = StoppedLogs::open(config).map_err(Failure::new)?;
     drop(usage);
-    let (ledgers, own) = (
-        folder.open()?,
-        OwnKey::read(&config.general).map_err(Failure::new)?,
-    );
+    let (ledgers, own) = (folder.open()?, OwnKey::read(&config.general)?);
     let mut channels = logs.accept_copy().map_err(Failure::new)?;
     for channel in folder.channels()? {
         match accept_loss(&ledgers, &logs, &own, &channel) {
@@ -68,9 +66,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let lines = channels
         .iter()
-        .map(|channel| format!("channel {channel}: this node votes again from its next start on"));
+        .map(|channel| format!("channel {channel}: this node will vote again after its next start"));
     let text = if channels.is_empty() {
-        "nothing to do: no channel was found to be copied, and no BFT log is lost".to_owned()
+        "nothing to do: no copied channels or lost BFT logs were found".to_owned()
     } else {
         lines.collect::<Vec<_>>().join("\n")
     };
@@ -92,7 +90,7 @@ fn accept_loss(
     };
     let newest = newest.decode()?;
     let config = reader.get(block::last_config(&newest)?)?;
-    let config = Bundle::from_block(&config.ok_or("its config block is missing")?.decode()?)?;
+    let config = Bundle::from_block(&config.ok_or("the channel's config block is missing")?.decode()?)?;
     let log = logs.of(&config.orderer().consensus_type.kind);
     let Some(log) = log.filter(|_| Requirements::for_config(&config).listed_identities) else {
         return Ok(false);

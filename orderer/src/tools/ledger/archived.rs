@@ -1,4 +1,4 @@
-//! The blocks of a pruned channel that only its archive has.
+//! Reads the blocks of a pruned channel that exist only in its archive.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use protos::{BlockNumber, ChannelId, SealedBlock};
 use super::folder::Folder;
 use crate::server;
 
-/// The blocks from some block on and before the first one of the disk, in order.
+/// Iterates in order over the archived blocks from a given block up to the first block on disk.
 pub(super) struct ArchivedBlocks {
     archive: ChannelArchive,
     left: Range<BlockNumber>,
@@ -19,7 +19,8 @@ pub(super) struct ArchivedBlocks {
 }
 
 impl ArchivedBlocks {
-    /// None if the disk has block `from`. Fails unless the archive has all blocks up to `to` that the disk lacks.
+    /// Returns `None` if block `from` is on disk. Fails unless the archive contains all pruned blocks in the requested
+    /// range.
     pub(super) fn open(
         folder: &Folder,
         channel: &ChannelId,
@@ -31,20 +32,22 @@ impl ArchivedBlocks {
         if from >= first {
             return Ok(None);
         }
-        let pruned = format!("channel {channel} is pruned here and begins with block {first}");
+        let pruned = format!("channel {channel} is pruned on this node and starts at block {first}");
         let Some(location) = folder
             .config
             .as_ref()
             .and_then(|config| config.ledger.archive.as_ref())
         else {
             return Err(
-                Failure::new(format!("{pruned}, and no archive is set")).hint(format!(
-                    "give --config FILE with FileLedger.Archive, or export what there is with --from {first}"
+                Failure::new(format!("{pruned}, and no archive is configured")).hint(format!(
+                    "pass --config with a file that sets FileLedger.Archive, or export the available blocks \
+                     with --from {first}"
                 )),
             );
         };
         let unreadable = |error: &dyn std::fmt::Display| {
-            Failure::new(format!("{pruned}: {error}")).hint(format!("--from {first} needs no archive"))
+            Failure::new(format!("{pruned}: {error}"))
+                .hint(format!("pass --from {first} to export without the archive"))
         };
         let archive =
             server::archive::open(location, &settings::environment()).map_err(|error| unreadable(&error))?;
@@ -65,8 +68,10 @@ impl ArchivedBlocks {
             } else {
                 String::new()
             };
-            let failure = Failure::new(format!("{pruned}, and its archive lacks block {gap}"));
-            return Err(failure.hint(format!("export what there is with {before}--from {oldest}")));
+            let failure = Failure::new(format!("{pruned}, and block {gap} is missing from the archive"));
+            return Err(failure.hint(format!(
+                "export the available blocks with {before}--from {oldest}"
+            )));
         }
         Ok(Some(Self {
             archive,

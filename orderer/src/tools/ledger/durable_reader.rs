@@ -1,4 +1,4 @@
-//! Reads a channel's folder in order; while a node writes to it, only what is durable.
+//! Reads a channel's folder in order. While a node is writing to it, only durable blocks are returned.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -6,10 +6,25 @@ use std::path::PathBuf;
 use ledger::{Damage, InspectedRecord, Inspection, ReadError, RecordLocation};
 use protos::{BlockNumber, Height, SealedBlock};
 
+/// Why the next block is not available.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BlockError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("{0}")]
+    Corrupt(Damage),
+    #[error("blocks {from} to {to} are missing before {}", .file.display())]
+    Missing {
+        file: PathBuf,
+        from: BlockNumber,
+        to: BlockNumber,
+    },
+}
+
 /// An [`Inspection`] that keeps blocks back until they are known to be durable.
 pub(super) struct DurableReader {
     inspection: Inspection,
-    /// None: all blocks count.
+    /// Blocks not yet known to be durable. `None` if all blocks are returned immediately.
     held: Option<VecDeque<InspectedRecord>>,
     is_synced: bool,
     unfinished: Option<Damage>,
@@ -47,7 +62,7 @@ impl DurableReader {
         }
     }
 
-    /// After the last block: the first of those that were left out, since the file could not be synced.
+    /// After the last block, returns the first block that was omitted because the file could not be synced.
     pub(super) fn first_held_back(&self) -> Option<BlockNumber> {
         match self.held.as_ref()?.front()? {
             InspectedRecord::Block { block, .. } => Some(block.number()),
@@ -68,35 +83,26 @@ impl DurableReader {
         self.inspection.file(place)
     }
 
-    /// After the last block: a write that was never finished, or is still going on.
+    /// After the last block, returns any write that is incomplete or still in progress.
     pub(super) fn unfinished(&self) -> Option<&Damage> {
         self.unfinished.as_ref()
     }
 
-    /// The next block; an error if blocks before it are damaged or missing.
-    pub(super) fn next_block(&mut self) -> Result<Option<SealedBlock>, String> {
-        match self.next().map_err(|error| error.to_string())? {
+    /// Returns the next block, or an error if preceding blocks are corrupt or missing.
+    pub(super) fn next_block(&mut self) -> Result<Option<SealedBlock>, BlockError> {
+        match self.next()? {
             None => Ok(None),
             Some(InspectedRecord::Block { block, .. }) => Ok(Some(block)),
             Some(InspectedRecord::Damaged(part)) => {
                 // Later records show whether this write was finished.
-                while self
-                    .inspection
-                    .next()
-                    .transpose()
-                    .map_err(|error| error.to_string())?
-                    .is_some()
-                {}
+                while self.inspection.next().transpose()?.is_some() {}
                 if !part.is_in_newest_file || part.damage.block.0 < self.vouched().0 {
-                    return Err(part.damage.to_string());
+                    return Err(BlockError::Corrupt(part.damage));
                 }
                 self.unfinished = Some(part.damage);
                 Ok(None)
             }
-            Some(InspectedRecord::Missing { file, from, to }) => Err(format!(
-                "blocks {from} to {to} are missing before {}",
-                file.display()
-            )),
+            Some(InspectedRecord::Missing { file, from, to }) => Err(BlockError::Missing { file, from, to }),
         }
     }
 }

@@ -1,15 +1,15 @@
 //! `orderer ledger export`: writes the blocks of a channel to one portable file.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::io::{self, BufWriter, IsTerminal as _, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use cli::Failure;
 use ledger::{Damage, Inspection};
 use protos::hash::Sha256;
 use protos::{BlockNumber, ChannelId, SealedBlock, block_file};
+use sdk::atomic_file::AtomicFile;
 use serde::Serialize;
 
 use super::archived::ArchivedBlocks;
@@ -17,11 +17,12 @@ use super::durable_reader::DurableReader;
 use super::folder::{FolderArguments, speed};
 use super::{damaged, progress, say};
 
-pub(super) const TEACHING: &str = "\
-The file has the format of Fabric's block files, so Fabric's tools can read it, and `orderer ledger import` loads it
-into another data folder. Only its owner can read it. It is written completely or not at all. If a node runs on the
-folder, its durable blocks are copied. Checksums and links are verified while copying; import verifies everything.
-Pruned blocks come from FileLedger.Archive. Without them the command fails and names the first block, for --from.
+pub(super) const AFTER_HELP: &str = "\
+The output uses Fabric's block file format, so Fabric's tools can read it, and `orderer ledger import` can load it
+into another data folder. The file is written atomically and is readable only by its owner. If a node is running on the
+folder, its durable blocks are exported. Export verifies checksums and hash links; import performs a full verification.
+Pruned blocks are read from FileLedger.Archive. If they are unavailable, the command fails and reports the first
+available block, which you can pass to --from.
 
 Examples:
   orderer ledger export mychannel -o mychannel.blocks
@@ -29,29 +30,28 @@ Examples:
   orderer ledger export mychannel --from 1000 --to 1999 -o part.blocks
   orderer ledger export mychannel --location /var/ordain -o mychannel.blocks --json
 
-Exit status: 0 the file is written; 1 invalid command line, or something cannot be read or written; 2 a block is
-damaged.";
+Exit status: 0 the file was written; 1 invalid command line or I/O error; 2 a block is corrupt.";
 
 /// Mode of the file: blocks are confidential.
 const FILE_MODE: u32 = 0o600;
 const WRITE_BYTES: usize = 1 << 20;
 
-/// What `orderer ledger export` can be told.
+/// Arguments of `orderer ledger export`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The channel
+    /// Channel to export
     #[arg(value_parser = |text: &str| ChannelId::parse(text), required_unless_present = "channel_flag")]
     channel: Option<ChannelId>,
-    /// The channel, instead of the argument
+    /// Channel to export, as an alternative to the positional argument
     #[arg(long = "channel", value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text), conflicts_with = "channel")]
     channel_flag: Option<ChannelId>,
     /// File to write; - for standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// First block
+    /// First block to export
     #[arg(long, value_name = "BLOCK", default_value_t = 0)]
     from: u64,
-    /// Last block [default: the newest]
+    /// Last block to export [default: the latest block]
     #[arg(long, value_name = "BLOCK")]
     to: Option<u64>,
     /// Replace an existing file without asking
@@ -59,7 +59,7 @@ pub(super) struct Arguments {
     yes: bool,
     #[command(flatten)]
     folder: FolderArguments,
-    /// Print what was written as one JSON object (not with -o -)
+    /// Print the result as a JSON object (cannot be combined with -o -)
     #[arg(long)]
     json: bool,
 }
@@ -67,7 +67,7 @@ pub(super) struct Arguments {
 impl Arguments {
     fn channel(&self) -> Result<&ChannelId, Failure> {
         let given = self.channel.as_ref().or(self.channel_flag.as_ref());
-        given.ok_or_else(|| Failure::new("no channel is given"))
+        given.ok_or_else(|| Failure::new("no channel specified"))
     }
 }
 
@@ -78,20 +78,20 @@ struct ExportReport {
     last: u64,
     blocks: u64,
     bytes: u64,
-    /// Of the file.
+    /// SHA-256 hash of the file.
     sha256: String,
     /// Header hash of the last block.
     newest_hash: String,
 }
 
-/// Where the blocks come from, in this order.
+/// The block sources, read in this order.
 struct Blocks {
     archived: Option<ArchivedBlocks>,
     disk: DurableReader,
 }
 
 impl Blocks {
-    /// `due` is the number that it should have.
+    /// Returns the next block. `due` is its expected number.
     fn next(&mut self, due: u64) -> Result<Option<SealedBlock>, Failure> {
         let archived = self.archived.as_mut().map(ArchivedBlocks::next_block);
         match archived.transpose()?.flatten() {
@@ -106,20 +106,25 @@ impl Blocks {
 
 fn next_step(damaged: u64) -> String {
     match damaged.checked_sub(1) {
-        None => "orderer ledger verify names everything that is damaged".to_owned(),
+        None => "run orderer ledger verify to list all corrupt blocks".to_owned(),
         Some(last) => {
-            format!("orderer ledger verify names what is damaged; --to {last} copies what is before it")
+            format!(
+                "run orderer ledger verify to list the corrupt blocks, or pass --to {last} to export only \
+                 the preceding blocks"
+            )
         }
     }
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.to.is_some_and(|to| to < arguments.from) {
-        return Err(Failure::new("--to is before --from"));
+        return Err(Failure::new(
+            "invalid block range: --to must not be less than --from",
+        ));
     }
     let folder = arguments.folder.resolve()?;
     folder.check()?;
-    let usage = folder.look()?;
+    let usage = folder.try_lock()?;
     let inspection = Inspection::open(folder.chain(arguments.channel()?)?).map_err(Failure::new)?;
     confirm_replacing(arguments)?;
     let bytes = inspection.bytes().map_err(Failure::new)?;
@@ -138,10 +143,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let to_stdout = arguments.output.as_os_str() == "-";
     let exported = if to_stdout {
         if io::stdout().is_terminal() {
-            return Err(
-                Failure::new("blocks are not text, and standard output is a terminal")
-                    .hint("name a file with -o, or pipe it on"),
-            );
+            return Err(Failure::new(
+                "cannot export to standard output: it is a terminal, and blocks are binary data",
+            )
+            .hint("specify a file with -o, or pipe the output to another command"));
         }
         copy(arguments, reading, io::stdout().lock(), &bar).map(|(exported, _)| exported)?
     } else {
@@ -153,7 +158,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         (true, _) => {}
         (false, true) => say(serde_json::to_string(&exported).map_err(Failure::new)?),
         (false, false) => say(format!(
-            "blocks {} to {} of {} are in {}; newest hash {}",
+            "exported blocks {} to {} of {} to {}; newest hash {}",
             exported.first,
             exported.last,
             exported.channel,
@@ -164,7 +169,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// An earlier export may be the last copy of blocks that were pruned since.
+/// Asks for confirmation before overwriting a file, because an earlier export may be the only copy of blocks that have
+/// since been pruned.
 fn confirm_replacing(arguments: &Arguments) -> Result<(), Failure> {
     let existing = fs::metadata(&arguments.output).ok();
     let Some(existing) =
@@ -173,7 +179,9 @@ fn confirm_replacing(arguments: &Arguments) -> Result<(), Failure> {
         return Ok(());
     };
     let (file, bytes, from) = (arguments.output.display(), existing.len(), arguments.from);
-    let notice = format!("{file} exists ({bytes} bytes), and is replaced by the blocks from {from} on");
+    let notice = format!(
+        "{file} already exists ({bytes} bytes) and will be overwritten with the blocks starting at {from}"
+    );
     cli::prompt::confirm_loss(arguments.yes, &notice, "replace it", "nothing was exported")
 }
 
@@ -184,29 +192,12 @@ fn into_file(
     bar: &indicatif::ProgressBar,
 ) -> Result<ExportReport, Failure> {
     let path = &arguments.output;
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}.part", std::process::id()));
-    let part = path.with_file_name(name);
     let failed = |error: io::Error| Failure::new(format!("cannot write {}: {error}", path.display()));
-    let file = create(&part).map_err(failed)?;
-    let done = copy(arguments, reading, file, bar).and_then(|(exported, file)| {
-        let moved = file.sync_all().and_then(|()| fs::rename(&part, path));
-        moved.map_err(failed)?;
-        Ok(exported)
-    });
-    if done.is_err() {
-        let _ = fs::remove_file(&part); // the first error is the one that counts
-    }
-    done
-}
-
-fn create(path: &Path) -> io::Result<File> {
-    OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(FILE_MODE)
-        .open(path)
+    let part = AtomicFile::create_output(path, &format!(".{}.part", std::process::id()), FILE_MODE)
+        .map_err(failed)?;
+    let (exported, _) = copy(arguments, reading, part.file(), bar)?;
+    part.commit().map_err(failed)?;
+    Ok(exported)
 }
 
 fn copy<W: Write>(
@@ -234,7 +225,7 @@ fn copy<W: Write>(
             .as_ref()
             .is_some_and(|previous| block.previous_hash() != previous.hash())
         {
-            let what = format!("block {number} does not name the hash of the block before it");
+            let what = format!("the previous hash in block {number} does not match the preceding block");
             return Err(damaged(what).hint(next_step(number)));
         }
         if number >= arguments.from {
@@ -252,10 +243,10 @@ fn copy<W: Write>(
     }
     if let Some(Damage { file, offset, .. }) = reading.disk.unfinished() {
         let file = file.display();
-        eprintln!("{file} ends with an incomplete write from byte {offset} on, which was not copied");
+        eprintln!("{file} ends with an incomplete write at byte {offset}, which was not copied");
     }
     let channel = arguments.channel()?;
-    let newest = previous.ok_or_else(|| Failure::new(format!("channel {channel} has no block")))?;
+    let newest = previous.ok_or_else(|| Failure::new(format!("channel {channel} has no blocks")))?;
     check_range(arguments, newest.number())?;
     exported.last = newest.number().0;
     exported.sha256 = hex::encode(hasher.finalize());
@@ -268,7 +259,7 @@ fn check_range(arguments: &Arguments, newest: BlockNumber) -> Result<(), Failure
     let asked = arguments.to.unwrap_or(arguments.from);
     if asked > newest.0 {
         return Err(Failure::new(format!(
-            "channel {} ends with block {newest}",
+            "block range is out of bounds: the last block of channel {} is {newest}",
             arguments.channel()?
         )));
     }
@@ -276,5 +267,5 @@ fn check_range(arguments: &Arguments, newest: BlockNumber) -> Result<(), Failure
 }
 
 fn unwritable(error: &io::Error) -> Failure {
-    Failure::new(format!("cannot write: {error}"))
+    Failure::new(format!("cannot write the exported blocks: {error}"))
 }

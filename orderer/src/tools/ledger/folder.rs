@@ -16,30 +16,31 @@ use crate::config::{self, Config, environment};
 
 const CHAINS: &str = "chains";
 
-/// Which data folder.
+/// Arguments that select the data folder.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct FolderArguments {
-    /// orderer.yaml of the node, for the data folder, the raft log and the node's certificate [default: as the node finds it]
+    /// Read the data folder, raft log and certificate paths from this orderer.yaml [default: the file that the node
+    /// would use]
     #[arg(long, value_name = "FILE", conflicts_with = "location")]
     config: Option<PathBuf>,
-    /// The data folder itself, without any orderer.yaml
+    /// Use this data folder without reading orderer.yaml
     #[arg(long, value_name = "FOLDER")]
     location: Option<PathBuf>,
 }
 
-/// A data folder, with the settings that named it.
+/// A data folder and the settings that specify it.
 pub(super) struct Folder {
     pub(super) location: PathBuf,
-    /// None if only the folder was named.
+    /// The node's settings, or `None` if only the folder was specified.
     pub(super) config: Option<Config>,
 }
 
 /// Whether a node uses the folder.
 #[derive(Debug)]
 pub(super) enum FolderLock {
-    /// None does, and none can start while this is held.
+    /// No node is running, and none can start while this lock is held.
     Free { _held: Option<File> },
-    /// A node runs on it.
+    /// A node is running on the folder.
     Running,
 }
 
@@ -62,7 +63,7 @@ impl FolderArguments {
         let file = match &self.config {
             Some(file) => std::path::absolute(file).unwrap_or_else(|_| file.clone()),
             None => config::locate(&environment).map_err(|error| {
-                Failure::new(error).hint("name the file with --config, or the folder with --location")
+                Failure::new(error).hint("specify the file with --config, or the folder with --location")
             })?,
         };
         let config = Config::read(&file, &environment).map_err(Failure::new)?;
@@ -74,13 +75,13 @@ impl FolderArguments {
 }
 
 impl Folder {
-    /// The settings, which `what` cannot do without.
+    /// Returns the settings, or an error stating that `what` requires them.
     pub(super) fn settings(&self, what: &str) -> Result<&Config, Failure> {
         self.config.as_ref().ok_or_else(|| {
             Failure::new(format!(
-                "{what} needs the node's orderer.yaml, for its certificate and the folder of its raft log"
+                "{what} requires the node's orderer.yaml to locate its certificate and raft log"
             ))
-            .hint("give --config FILE in place of --location")
+            .hint("pass --config FILE instead of --location")
         })
     }
 
@@ -89,16 +90,16 @@ impl Folder {
         let location = &self.location;
         if !location.is_dir() {
             return Err(Failure::new(format!("{} is not a folder", location.display()))
-                .hint("name the node's data folder (FileLedger.Location) with --location"));
+                .hint("specify the node's data folder (FileLedger.Location) with --location"));
         }
         match ledger::foreign::find(location) {
             Ok(None) if !location.join(CHAINS).is_dir() => {
                 let what = format!(
-                    "{} is not a data folder: it has no folder `chains`",
+                    "{} is not a data folder: it has no `chains` subfolder",
                     location.display()
                 );
                 Err(Failure::new(what)
-                    .hint("name the node's data folder (FileLedger.Location) with --location"))
+                    .hint("specify the node's data folder (FileLedger.Location) with --location"))
             }
             Ok(None) => Ok(()),
             Ok(Some(file)) => Err(Failure::new(FactoryError::Foreign {
@@ -112,8 +113,9 @@ impl Folder {
         }
     }
 
-    /// Checks whether a node runs on it, and keeps one from starting meanwhile. Writes nothing.
-    pub(super) fn look(&self) -> Result<FolderLock, Failure> {
+    /// Checks whether a node is running on the folder, and prevents one from starting while the lock is held. Writes
+    /// nothing.
+    pub(super) fn try_lock(&self) -> Result<FolderLock, Failure> {
         let path = self.location.join(LOCK_FILE);
         let file = match File::open(&path) {
             Ok(file) => file,
@@ -131,12 +133,11 @@ impl Folder {
         }
     }
 
-    /// Opens it to write. The node must be stopped.
+    /// Opens the folder for writing. The node must be stopped.
     pub(super) fn open(&self) -> Result<LedgerFactory, Failure> {
         LedgerFactory::open(LedgerOptions::at(&self.location)).map_err(|error| match error {
-            FactoryError::Locked { .. } => {
-                Failure::new(error).hint("stop the node that runs on it, then run the command again")
-            }
+            FactoryError::Locked { .. } => Failure::new(error)
+                .hint("stop the node that is using this folder, then run the command again"),
             other => Failure::new(other),
         })
     }
@@ -146,7 +147,7 @@ impl Folder {
         let path = self.location.join(CHAINS).join(channel.as_str());
         RealDisk::existing(&path).map_err(|error| {
             Failure::new(format!("cannot read {}: {error}", path.display())).hint(format!(
-                "the folder has: {}",
+                "channels in the data folder: {}",
                 names(&self.channels().unwrap_or_default())
             ))
         })
@@ -161,20 +162,20 @@ impl Folder {
             .collect())
     }
 
-    /// Names in `chains` that are no channels: unfinished imports, and foreign files.
+    /// Returns the entries of `chains` that are not channels: unfinished imports and foreign files.
     pub(super) fn strangers(&self) -> Result<(Vec<String>, Vec<String>), Failure> {
         let names = self.entries(CHAINS)?.into_iter();
         let strangers = names.filter(|name| ChannelId::parse(name).is_err());
         Ok(strangers.partition(|name| name.starts_with(UNFINISHED_PREFIX)))
     }
 
-    /// Names in one of its folders; none if that does not exist.
+    /// Returns the entry names in a subfolder, or an empty list if the subfolder does not exist.
     pub(super) fn entries(&self, folder: &str) -> Result<Vec<String>, Failure> {
         entries(&self.location.join(folder))
     }
 }
 
-/// Names in a folder, sorted; none if it does not exist.
+/// Returns the sorted entry names in a folder, or an empty list if the folder does not exist.
 pub(super) fn entries(folder: &Path) -> Result<Vec<String>, Failure> {
     let unreadable = |error| Failure::new(format!("cannot read {}: {error}", folder.display()));
     let listed = match fs::read_dir(folder) {
@@ -196,10 +197,10 @@ pub(super) fn names(channels: &BTreeSet<ChannelId>) -> String {
     names.join(", ")
 }
 
-/// MB and blocks a second.
+/// Formats the throughput in MB/s and blocks/s.
 pub(super) fn speed(bytes: u64, blocks: u64, took: Duration) -> String {
     let seconds = took.as_secs_f64().max(0.001);
-    #[expect(clippy::cast_precision_loss, reason = "for people")]
+    #[expect(clippy::cast_precision_loss, reason = "only used for display")]
     let (megabytes, blocks) = (bytes as f64 / 1e6, blocks as f64);
     format!(
         "{megabytes:.1} MB in {seconds:.1} s, {:.0} MB/s, {:.0} blocks/s",

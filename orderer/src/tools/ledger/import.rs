@@ -1,4 +1,4 @@
-//! `orderer ledger import`: restores a channel from copies, or from the data folder of a reference orderer.
+//! `orderer ledger import`: restores a channel from copies, or from the data folder of a Fabric orderer.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -14,22 +14,22 @@ use super::members::{MemberArguments, OwnKey, describe};
 use super::overlap::Overlap;
 use super::records::{Records, RecordsError};
 use super::reference::{self, ReferenceArguments};
-use super::staging::{ImportReport, refused, take, tell};
+use super::staging::{ImportReport, print_report, refused, take};
 use super::{damaged, progress};
 
-pub(super) const TEACHING: &str = "\
-Imports copies that `orderer ledger export` or `ordain backup` created, or block files of a Fabric orderer. Several
-files must continue each other, and the first block must be block 0. They may overlap, as the objects of an archive do. All links, data hashes and signatures are
-verified under the channel's own configs. The channel is imported completely or not at all; a channel that has blocks
-already is refused. Stop the node first: at its next start it has the channel, as if it had joined.
+pub(super) const AFTER_HELP: &str = "\
+Imports files created by `orderer ledger export` or `ordain backup`, or the block files of a Fabric orderer. The files
+must form a contiguous chain that starts at block 0; they may overlap, as archive objects do. All hash links, data
+hashes and signatures are verified against the channel's own configs. The import is atomic, and fails if the channel
+already has blocks. Stop the node first; after a restart it serves the channel as if it had joined it.
 
-A raft log that the node has for the channel is continued. Without one, a consenter gets the log from the others
+If the node has a raft log for the channel, that log is reused. Otherwise a consenter fetches the log from other members
 before it votes; if it has lost its log, remove it from the consenters and add it again. Use --all-stopped-at only if
-all members of the channel are stopped and none of them has its log any more: they start a new log together, with the
+all members of the channel are stopped and none of them has its log any more: they start a new log together, at the
 same block.
 
 --fabric copies all channels, or those named with --channel, from the data folder of a Fabric orderer (its
-FileLedger.Location). Nothing is changed there. docs/operating/recover.md has examples for all cases.
+FileLedger.Location). The source is not modified. docs/operating/recover.md has examples for all cases.
 
 Examples:
   orderer ledger import mychannel.blocks
@@ -38,10 +38,10 @@ Examples:
   orderer ledger import --fabric /var/hyperledger/production/orderer --dry-run
   orderer ledger import --fabric /var/hyperledger/production/orderer --all-stopped-at mychannel@12@5ac01dc39d2ee0f1
 
-Exit status: 0 the channels are imported; 1 invalid command line, or something cannot be read or written; 2 the blocks
-are damaged or forged, and nothing was imported.";
+Exit status: 0 the channels were imported; 1 invalid command line or I/O error; 2 the blocks
+are corrupt or forged, and nothing was imported.";
 
-/// What `orderer ledger import` can be told.
+/// Arguments of `orderer ledger import`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
     /// Files to import, in order; - for standard input
@@ -51,7 +51,7 @@ pub(super) struct Arguments {
         conflicts_with = "fabric"
     )]
     files: Vec<PathBuf>,
-    /// The channel's genesis block, to compare the first block with
+    /// Verify that the first block matches this genesis block
     #[arg(long, value_name = "FILE", conflicts_with = "fabric")]
     genesis: Option<PathBuf>,
     #[command(flatten)]
@@ -68,7 +68,7 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let members = &arguments.members;
     if !arguments.reference.is_wanted() && (members.others_run || arguments.reference.names_channels()) {
-        return Err(Failure::new("--others-run and --channel go with --fabric"));
+        return Err(Failure::new("--others-run and --channel require --fabric"));
     }
     let folder = arguments.folder.resolve()?;
     if arguments.reference.is_wanted() {
@@ -85,7 +85,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     if members.dry_run {
         let own = folder.config.as_ref().map(|config| OwnKey::read(&config.general));
-        let own = own.transpose().map_err(Failure::new)?;
+        let own = own.transpose()?;
         return describe(None, own.as_ref(), &mut next);
     }
     let factory = folder.open()?;
@@ -100,7 +100,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let bytes = taken.bytes;
     taken.incoming.finish().map_err(refused)?;
     bar.finish_and_clear();
-    tell(&imported, arguments.json)?;
+    print_report(&imported, arguments.json)?;
     eprintln!("{}", speed(bytes, imported.height, began.elapsed()));
     Ok(())
 }
@@ -114,7 +114,7 @@ fn compare(
         (Some(genesis), Some(first))
             if first.number() == genesis.number() && first.hash() != genesis.hash() =>
         {
-            Err(damaged("the first block of the copy is not the one of --genesis"))
+            Err(damaged("the first block of the input does not match --genesis"))
         }
         _ => Ok(block),
     }
@@ -127,7 +127,7 @@ fn read_genesis(path: &Path) -> Result<SealedBlock, Failure> {
     let block = SealedBlock::from_bytes(bytes.into()).map_err(|error| unreadable(&error))?;
     if block.number().0 != 0 {
         return Err(unreadable(&format!(
-            "it is block {}, not the first one",
+            "the file contains block {}, not the genesis block",
             block.number()
         )));
     }
@@ -186,10 +186,12 @@ impl Copies {
     }
 }
 
-/// Why a copy cannot be read further.
+/// Converts an error from reading a copy into a command failure.
 pub(super) fn broken(error: RecordsError) -> Failure {
     match error {
         RecordsError::Read { .. } => Failure::new(error),
-        _ => damaged(error).hint("nothing was imported; create the copy again, or use another one"),
+        _ => {
+            damaged(error).hint("nothing was imported; export the channel again, or use another backup file")
+        }
     }
 }

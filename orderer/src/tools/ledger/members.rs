@@ -1,8 +1,9 @@
 //! This node's membership in an imported channel, and the raft log that it starts with.
 //!
-//! A member may start a new raft log only if no other member relies on its old one (`consensus::stopped`). So the
-//! operator must confirm that all are stopped, and at which block: `--all-stopped-at` with the value that `--dry-run`
-//! prints, which must be the same on all members. Otherwise it starts without a log, as a new member does (ADR 017).
+//! A member may start a new raft log only if no other member relies on its old log (`consensus::stopped`). The operator
+//! must therefore confirm that all members are stopped, and at which block, by passing `--all-stopped-at` with the
+//! value that `--dry-run` prints. The value must be the same on all members. Without that flag, the node starts without
+//! a log, like a new member (ADR 017).
 
 use std::cell::RefCell;
 use std::fmt;
@@ -27,23 +28,23 @@ use crate::tls::files;
 /// Digits of the newest block's hash that distinguish two chains of the same height.
 const HASH_DIGITS: usize = 16;
 
-/// What of `orderer ledger import` is about the members of a channel.
+/// Arguments of `orderer ledger import` that concern channel members.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct MemberArguments {
-    /// Read and verify, print what would be imported, and change nothing
+    /// Verify the input and print what would be imported, without changing anything
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Start a new raft log: all members of the channel are stopped, import this chain, and never use their old logs again.
-    /// --dry-run prints the value, the same for all members. May be repeated
+    /// Start a new raft log. Use only if all members of the channel are stopped, will import this chain, and will never
+    /// use their old logs again. --dry-run prints the value, which must be identical on all members. May be repeated
     #[arg(long, value_name = "CHANNEL@HEIGHT@HASH")]
     all_stopped_at: Vec<StoppedAt>,
-    /// With --fabric: the other members keep running, and this one starts without a raft log
+    /// With --fabric: start this member without a raft log while the other members keep running
     #[arg(long, conflicts_with = "all_stopped_at")]
     pub(super) others_run: bool,
 }
 
 impl MemberArguments {
-    /// Opens the raft log, if one is to be started in it.
+    /// Opens the node's raft log storage if `--all-stopped-at` requests a new log.
     pub(super) fn open_logs(&self, folder: &Folder) -> Result<Option<Logs<'_>>, Failure> {
         if self.all_stopped_at.is_empty() {
             return Ok(None);
@@ -79,16 +80,25 @@ impl fmt::Display for StoppedAt {
     }
 }
 
-impl FromStr for StoppedAt {
-    type Err = String;
+/// Why a value of `--all-stopped-at` is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StoppedAtError {
+    #[error("invalid value {0:?}: expected CHANNEL@HEIGHT@HASH, as printed by --dry-run")]
+    Form(String),
+    #[error(transparent)]
+    Channel(#[from] protos::id::ChannelIdError),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let form = || format!("{text:?} should be CHANNEL@HEIGHT@HASH, as --dry-run prints it");
+impl FromStr for StoppedAt {
+    type Err = StoppedAtError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let form = || StoppedAtError::Form(text.to_owned());
         let words: Vec<_> = text.split('@').collect();
         let [channel, height, hash] = <[&str; 3]>::try_from(words).map_err(|_| form())?;
         let is_hash = hash.len() == HASH_DIGITS && hash.chars().all(|digit| digit.is_ascii_hexdigit());
         Ok(Self {
-            channel: ChannelId::parse(channel).map_err(|error| error.to_string())?,
+            channel: ChannelId::parse(channel)?,
             height: height.parse().map_err(|_| form())?,
             hash: is_hash.then(|| hash.to_ascii_lowercase()).ok_or_else(form)?,
         })
@@ -97,20 +107,20 @@ impl FromStr for StoppedAt {
 
 /// The public keys that identify this node to other orderers.
 pub(super) struct OwnKey {
-    /// Of its cluster listener; none without TLS.
+    /// The cluster listener's key; `None` without TLS.
     listener: Option<TlsKey>,
-    /// Of its enrolment certificate, by which BFT consenters know each other; none where there is none to read.
+    /// The enrolment certificate's key, which identifies BFT consenters; `None` if it cannot be read.
     enrolment: Option<PublicKey>,
 }
 
 impl OwnKey {
     /// Reads the certificates in the settings.
-    pub(super) fn read(general: &General) -> Result<Self, String> {
+    pub(super) fn read(general: &General) -> Result<Self, Failure> {
         let enrolment = local_msp::own_certificate(general).ok();
         let listener = general.cluster_server_certificate().map(|file| {
-            let chain = files::certificates(file).map_err(|error| error.to_string())?;
+            let chain = files::certificates(file).map_err(Failure::new)?;
             let key = chain.first().map(|leaf| TlsKey::of_der(leaf)).transpose();
-            key.map_err(|error| format!("{}: {error}", file.display()))
+            key.map_err(|error| Failure::new(format!("{}: {error}", file.display())))
         });
         Ok(Self {
             listener: listener.transpose()?.flatten(),
@@ -118,7 +128,7 @@ impl OwnKey {
         })
     }
 
-    /// This node in `members`.
+    /// Finds this node in `members`.
     pub(super) fn among<'a>(&self, members: &'a [Member]) -> Option<&'a Member> {
         let is_self = |one: &&Member| match (&one.identity, &self.enrolment) {
             (Some(identity), Some(key)) => identity.has_key(key),
@@ -131,7 +141,7 @@ impl OwnKey {
     }
 }
 
-/// Verifies a chain, and describes what all members must agree on.
+/// Verifies a chain and prints the values that must be the same on all members.
 pub(super) fn describe(
     channel: Option<ChannelId>,
     own: Option<&OwnKey>,
@@ -146,7 +156,7 @@ pub(super) fn describe(
     let (Some(channel), Some(newest), Some(bundle)) =
         (sequence.channel(), sequence.newest(), sequence.bundle())
     else {
-        return Err(damaged("there is no block"));
+        return Err(damaged("the input contains no blocks"));
     };
     let (height, hash) = (newest.height(), hex::encode(newest.hash()));
     say(format!("channel {channel}: height {height}, newest hash {hash}"));
@@ -169,7 +179,7 @@ pub(super) fn describe(
             say(format!("  this node is {what}"));
             say(format!("  --all-stopped-at {}", StoppedAt::of(channel, newest)));
         }
-        _ => say("  this node is not a consenter of it: it will follow"),
+        _ => say("  this node is not a consenter of the channel and will be a follower"),
     }
     Ok(())
 }
@@ -186,8 +196,8 @@ pub(super) struct Logs<'a> {
     arguments: &'a MemberArguments,
     own: OwnKey,
     kept: StoppedLogs,
-    /// The operator must say how a member starts.
-    must_be_told: bool,
+    /// Whether the operator must specify how a member starts.
+    requires_confirmation: bool,
 }
 
 impl<'a> Logs<'a> {
@@ -195,19 +205,18 @@ impl<'a> Logs<'a> {
     pub(super) fn open(
         arguments: &'a MemberArguments,
         config: &Config,
-        must_be_told: bool,
+        requires_confirmation: bool,
     ) -> Result<Self, Failure> {
         foreign::refuse(config).map_err(Failure::new)?;
-        let kept = StoppedLogs::open(config);
         Ok(Self {
             arguments,
-            own: OwnKey::read(&config.general).map_err(Failure::new)?,
-            kept: kept.map_err(Failure::new)?,
-            must_be_told,
+            own: OwnKey::read(&config.general)?,
+            kept: StoppedLogs::open(config).map_err(Failure::new)?,
+            requires_confirmation,
         })
     }
 
-    /// Starts the log of a channel, if this node is to have one; returns its first index.
+    /// Starts the raft log of a channel if this node needs one, and returns the first index of the log.
     pub(super) fn begin(&self, taken: &StagedChain<'_>) -> Result<Option<u64>, Failure> {
         let channel = &taken.channel;
         let Some(bundle) = taken.sequence.bundle() else {
@@ -223,8 +232,8 @@ impl<'a> Logs<'a> {
         let Some(own) = self.own.among(&members) else {
             return Ok(None);
         };
-        // A channel with only its first block starts its log by itself.
-        if taken.newest.number() == BlockNumber::GENESIS || !self.is_told(taken)? {
+        // A channel with only its genesis block starts its log automatically.
+        if taken.newest.number() == BlockNumber::GENESIS || !self.is_confirmed(taken)? {
             return Ok(None);
         }
         let newest = taken.newest.decode().map_err(damaged)?;
@@ -239,29 +248,30 @@ impl<'a> Logs<'a> {
     }
 
     /// Whether the operator has confirmed that all members are stopped at this block.
-    fn is_told(&self, taken: &StagedChain<'_>) -> Result<bool, Failure> {
+    fn is_confirmed(&self, taken: &StagedChain<'_>) -> Result<bool, Failure> {
         let channel = &taken.channel;
         let here = StoppedAt::of(channel, &taken.newest);
-        let mut said = self.arguments.all_stopped_at.iter();
-        match said.find(|said| said.channel == *channel) {
-            Some(said) if *said == here => Ok(true),
-            Some(said) => {
+        let mut confirmed = self.arguments.all_stopped_at.iter();
+        match confirmed.find(|confirmed| confirmed.channel == *channel) {
+            Some(confirmed) if *confirmed == here => Ok(true),
+            Some(confirmed) => {
                 let what = format!(
-                    "channel {channel} ends here at {here}, not at {said}; nothing of it was imported"
+                    "channel {channel} ends at {here}, but --all-stopped-at specifies {confirmed}; the \
+                     channel was not imported"
                 );
                 Err(Failure::new(what).hint(
-                    "all members must import the same chain, the longest that any of them has: copy its blocks to \
-                     this member and try again",
+                    "all members must import the same chain: copy the blocks from the member with the \
+                     longest chain to this member, and try again",
                 ))
             }
-            None if self.must_be_told && !self.arguments.others_run => {
+            None if self.requires_confirmation && !self.arguments.others_run => {
                 let what = format!(
-                    "this node is a consenter of channel {channel}, and it is not known whether the others run; \
-                     nothing of it was imported"
+                    "this node is a consenter of channel {channel}, and it is not known whether the other \
+                     members are running; the channel was not imported"
                 );
                 Err(Failure::new(what).hint(format!(
-                    "if all members of the channel are stopped and move together, pass --all-stopped-at {here} on \
-                     each of them; if others keep running, --others-run"
+                    "if all members of the channel are stopped and are migrated together, pass \
+                     --all-stopped-at {here} on each member; if other members keep running, pass --others-run"
                 )))
             }
             None => Ok(false),
@@ -274,9 +284,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_all_stopped_is_said_in_one_word() {
-        let said: StoppedAt = "ch.1@12@5AC01DC39D2EE0F1".parse().unwrap();
-        assert_eq!(said.to_string(), "ch.1@12@5ac01dc39d2ee0f1");
+    fn all_stopped_at_is_parsed_from_one_argument() {
+        let confirmed: StoppedAt = "ch.1@12@5AC01DC39D2EE0F1".parse().unwrap();
+        assert_eq!(confirmed.to_string(), "ch.1@12@5ac01dc39d2ee0f1");
         for wrong in [
             "ch1@12",
             "ch1@x@5ac01dc39d2ee0f1",

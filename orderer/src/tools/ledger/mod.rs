@@ -1,30 +1,30 @@
-//! `orderer ledger`: checks a data folder, copies channels out of it, and brings channels into one.
+//! `orderer ledger`: verifies a data folder, and exports and imports channels.
 //!
 //! ```text
 //! folder ──> Inspection (ledger) ──> Sequence: links, configs ──> pipeline: data hashes, signatures ──> verify: problems
 //!    └─────> index, raft log, markers ────────────────────────────────────────────────────────────────────┘
 //! folder ──> Inspection ──> export: a row of records ──> import ──> Sequence, pipeline ──> a new channel of a folder
-//! block files of the reference orderer ──> import --fabric ────────┘        └── all members stopped: a new raft log
+//! block files of a Fabric orderer ───────> import --fabric ────────┘        └── all members stopped: a new raft log
 //! ```
 //!
 //! | module | holds |
 //! |---|---|
-//! | `folder` | which data folder, and whether a node uses it |
-//! | `durable_reader` | what a channel's folder holds; while a node writes to it, only what is durable |
-//! | `sequence` | a chain as it is read: what is checked in order, and against which config |
-//! | `pipeline` | the checks that need no order, on all processors |
-//! | `verify`, `witnesses` | `orderer ledger verify`; what the index and the raft log say of a chain |
-//! | `problem` | what was found, in words and as JSON |
-//! | `records` | a portable copy as it is read |
+//! | `folder` | locates the data folder and detects a running node |
+//! | `durable_reader` | reads a channel's folder; only durable blocks while a node is writing |
+//! | `sequence` | sequential checks of a chain, tracking the current config |
+//! | `pipeline` | order-independent checks, on all CPUs |
+//! | `verify`, `witnesses` | `orderer ledger verify`; cross-checks with the index and the raft log |
+//! | `problem` | findings, as text and JSON |
+//! | `records` | reads a portable copy |
 //! | `overlap` | skips blocks that several copies have |
 //! | `export`, `import` | the commands of these names |
-//! | `staging` | a chain on its way into a folder |
+//! | `staging` | stages a chain during import |
 //! | `members` | this node among a channel's members, and the raft log it begins with |
-//! | `reference` | `import --fabric`: channels of a reference orderer |
+//! | `reference` | `import --fabric`: channels of a Fabric orderer |
 //! | `accept_copy` | accepts a data folder that was moved or restored, or has lost BFT logs |
 //!
-//! Kept here: verify and export never write into the data folder. A channel that is imported is there as a whole, every
-//! block verified, or not at all.
+//! Invariants: verify and export never write to the data folder. A channel is imported completely, with every block
+//! verified, or not at all.
 
 mod accept_copy;
 mod archived;
@@ -54,22 +54,22 @@ use indicatif::ProgressBar;
 const DAMAGED: u8 = 2;
 const BAR: &str = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 
-const TEACHING: &str = "\
+const AFTER_HELP: &str = "\
 Examples:
-  orderer ledger verify                                 all channels of the folder that orderer.yaml names
+  orderer ledger verify                                 all channels in the folder set in orderer.yaml
   orderer ledger verify --location /var/ordain mychannel --json
   orderer ledger export mychannel -o mychannel.blocks
   orderer ledger import mychannel.blocks
   orderer ledger import --fabric /var/hyperledger/production/orderer --dry-run
 
-Exit status: 0 done, no damage was found; 1 invalid command line, or something cannot be read or written; 2 damage was
-found.";
+Exit status: 0 success; 1 invalid command line or I/O error; 2 corruption was found.";
 
 /// Verify, copy and restore the blocks on this machine's disk
 ///
-/// verify and export only read, and can run beside the node. Stop the node before import and accept-copy.
+/// verify and export are read-only and can be used while the node is running. Stop the node before running import or
+/// accept-copy.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = TEACHING)]
+#[command(after_help = AFTER_HELP)]
 pub struct Arguments {
     #[command(subcommand)]
     action: Action,
@@ -77,17 +77,17 @@ pub struct Arguments {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Check a data folder: every block, every signature, the index, the raft log
-    #[command(after_help = verify::TEACHING)]
+    /// Verify the blocks, signatures, index and raft log in a data folder
+    #[command(after_help = verify::AFTER_HELP)]
     Verify(verify::Arguments),
-    /// Copy the blocks of a channel into one file
-    #[command(after_help = export::TEACHING)]
+    /// Export the blocks of a channel to a single file
+    #[command(after_help = export::AFTER_HELP)]
     Export(export::Arguments),
-    /// Import a channel from a copy, or from the data folder of a Fabric orderer
-    #[command(after_help = import::TEACHING)]
+    /// Import a channel from a backup file or from the data folder of a Fabric orderer
+    #[command(after_help = import::AFTER_HELP)]
     Import(import::Arguments),
-    /// Let a node vote again whose data folder was moved or restored, or whose BFT log is lost
-    #[command(after_help = accept_copy::TEACHING)]
+    /// Let a node vote again after its data folder was moved or restored, or its BFT log was lost
+    #[command(after_help = accept_copy::AFTER_HELP)]
     AcceptCopy(accept_copy::Arguments),
 }
 
@@ -101,7 +101,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Blocks are not what they should be.
+/// Returns a failure that reports corrupt blocks.
 fn damaged(what: impl Display) -> Failure {
     Failure::new(what).with_status(DAMAGED)
 }
@@ -113,7 +113,7 @@ fn progress(bytes: u64, what: &str) -> ProgressBar {
     bar
 }
 
-/// Prints a line of results. The exit status says what was found, even if nobody reads the rest.
+/// Prints a result line. Write errors are ignored, because the exit status still reports the result.
 fn say(line: impl Display) {
     let _ = cli::output::line(line);
 }

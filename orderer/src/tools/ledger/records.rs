@@ -6,7 +6,7 @@ use bytes::{Buf as _, Bytes};
 use protos::SealedBlock;
 use protos::block_file::{self, NUMBER_BYTES_MAX};
 
-/// Longest record in bytes: a wrong length must not fill the memory.
+/// Maximum record size in bytes, so that a corrupt length cannot exhaust memory.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 const READ_BYTES: usize = 1 << 20;
 
@@ -21,9 +21,9 @@ pub(super) struct Records<R> {
 pub(super) enum RecordsError {
     #[error("cannot read {name}: {source}")]
     Read { name: String, source: io::Error },
-    #[error("{name} ends in the middle of the record at byte {offset}: the copy is incomplete")]
+    #[error("{name} is truncated: the record at byte {offset} is incomplete")]
     Torn { name: String, offset: u64 },
-    #[error("{name} has no block at byte {offset}: {what}")]
+    #[error("{name} has an invalid block at byte {offset}: {what}")]
     NoBlock {
         name: String,
         offset: u64,
@@ -32,7 +32,7 @@ pub(super) enum RecordsError {
 }
 
 impl<R: Read> Records<R> {
-    /// Reads `input`, which errors call `name`.
+    /// Creates a reader for `input`. `name` identifies the input in error messages.
     pub(super) fn new(input: R, name: String) -> Self {
         Self {
             input: BufReader::with_capacity(READ_BYTES, input),
@@ -45,21 +45,21 @@ impl<R: Read> Records<R> {
         self.offset
     }
 
-    /// The next block; none at the end.
+    /// Returns the next block, or `None` at the end of the input.
     pub(super) fn next(&mut self) -> Result<Option<SealedBlock>, RecordsError> {
         let Some((len, prefix)) = self.len()? else {
             return Ok(None);
         };
         let mut bytes = Vec::new();
-        // Grows with the bytes that exist, whatever the length says.
+        // The buffer grows with the bytes actually read, regardless of the declared length.
         let read = self.input.by_ref().take(len).read_to_end(&mut bytes);
         read.map_err(|source| self.unreadable(source))?;
         if (bytes.len() as u64) < len {
             return Err(self.torn());
         }
-        let block =
-            block_file::read(Bytes::from(bytes)).ok_or_else(|| self.no_block("its parts do not fill it"))?;
-        let block = SealedBlock::seal(&block).map_err(|_| self.no_block("it has no header"))?;
+        let block = block_file::read(Bytes::from(bytes))
+            .ok_or_else(|| self.no_block("the record's fields do not match its length"))?;
+        let block = SealedBlock::seal(&block).map_err(|_| self.no_block("the block has no header"))?;
         self.offset += prefix + len;
         Ok(Some(block))
     }
@@ -82,7 +82,7 @@ impl<R: Read> Records<R> {
         }
         let mut rest = &bytes[..];
         let len = block_file::number(&mut rest).filter(|len| *len <= RECORD_BYTES_MAX);
-        let len = len.ok_or_else(|| self.no_block("the length is not valid"))?;
+        let len = len.ok_or_else(|| self.no_block("invalid record length"))?;
         Ok(Some((len, (bytes.len() - rest.remaining()) as u64)))
     }
 
@@ -134,29 +134,33 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_was_cut_anywhere_but_between_records_is_torn() {
+    fn copy_truncated_inside_a_record_is_torn() {
         let whole = copy(2);
         for len in 1..whole.len() {
             let outcome = read(&whole[..len]);
             if len == whole.len() / 2 {
                 assert_eq!(outcome, Ok(1));
             } else {
-                assert!(outcome.unwrap_err().contains("ends in the middle"), "{len} bytes");
+                assert!(outcome.unwrap_err().contains("is truncated"), "{len} bytes");
             }
         }
     }
 
     #[test]
-    fn a_length_that_lies_is_an_error_and_no_memory() {
+    fn oversized_length_fails_without_allocating() {
         let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
-        assert!(read(&huge).unwrap_err().contains("the length is not valid"));
-        assert!(read(&[0xff; 11]).unwrap_err().contains("the length is not valid"));
-        // 1 GiB less a byte, and nothing there.
+        assert!(read(&huge).unwrap_err().contains("invalid record length"));
+        assert!(read(&[0xff; 11]).unwrap_err().contains("invalid record length"));
+        // Declares 1 GiB minus one byte, with no data.
         assert!(
             read(&[0xff, 0xff, 0xff, 0xff, 3])
                 .unwrap_err()
-                .contains("ends in the middle")
+                .contains("is truncated")
         );
-        assert!(read(&[3, 0, 0, 9]).unwrap_err().contains("do not fill"));
+        assert!(
+            read(&[3, 0, 0, 9])
+                .unwrap_err()
+                .contains("do not match its length")
+        );
     }
 }

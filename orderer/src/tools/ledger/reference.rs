@@ -1,4 +1,4 @@
-//! `orderer ledger import --fabric`: channels out of the data folder of a reference orderer, which is only read.
+//! `orderer ledger import --fabric`: imports channels from the data folder of a Fabric orderer without modifying it.
 //!
 //! ```text
 //! chains/<channel>/blockfile_* ──> ReferenceBlocks ──> verified ──> a channel here
@@ -20,20 +20,20 @@ use protos::{ChannelId, SealedBlock};
 
 use super::folder::{self, Folder};
 use super::members::{Logs, MemberArguments, OwnKey, describe};
-use super::staging::{ImportReport, refused, take, tell};
+use super::staging::{ImportReport, print_report, refused, take};
 use super::{damaged, progress, say};
 
 const CHAINS: &str = "chains";
 const JOINS: &str = "pendingops/join";
 const JOIN_SUFFIX: &str = ".join";
 
-/// What of `orderer ledger import` is about reference orderers.
+/// Arguments of `orderer ledger import` that concern Fabric orderers.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ReferenceArguments {
-    /// Data folder of a Fabric orderer, to copy its channels; nothing is changed there
+    /// Copy the channels from this Fabric orderer data folder, without modifying it
     #[arg(long, value_name = "FOLDER")]
     fabric: Option<PathBuf>,
-    /// With --fabric: only this channel; may be repeated
+    /// With --fabric: import only this channel; may be repeated
     #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text))]
     channel: Vec<ChannelId>,
 }
@@ -56,27 +56,27 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let source = Source::open(arguments)?;
     let config = target.config.as_ref().ok_or_else(|| {
-        Failure::new("--fabric needs the node's orderer.yaml, not only its folder")
-            .hint("give --config FILE in place of --location")
+        Failure::new("--fabric requires the node's orderer.yaml; the data folder alone is not sufficient")
+            .hint("pass --config FILE instead of --location")
     })?;
     refuse_same(&source.location, target)?;
     if members.dry_run {
-        let own = OwnKey::read(&config.general).map_err(Failure::new)?;
+        let own = OwnKey::read(&config.general)?;
         let mut channels = source.channels.iter();
         channels.try_for_each(|channel| source.describe(channel, &own))?;
-        source.tell_of_left_out(json);
+        source.print_skipped(json);
         return Ok(());
     }
     let factory = target.open()?;
     let logs = Logs::open(members, config, true)?;
     for channel in &source.channels {
-        tell(&source.move_channel(channel, &factory, &logs)?, json)?;
+        print_report(&source.move_channel(channel, &factory, &logs)?, json)?;
     }
-    source.tell_of_left_out(json);
+    source.print_skipped(json);
     Ok(())
 }
 
-/// A reference orderer's data folder, and the channels to import.
+/// A Fabric orderer's data folder, and the channels to import.
 struct Source {
     location: PathBuf,
     channels: Vec<ChannelId>,
@@ -101,9 +101,9 @@ impl Source {
         let location = found.location.display();
         let is_reference = ledger::foreign::find(&found.location).is_ok_and(|file| file.is_some());
         if !is_reference || (found.channels.is_empty() && found.joins.is_empty()) {
-            let what = format!("{location} is not the data folder of a Fabric orderer with channels");
+            let what = format!("{location} is not a Fabric orderer data folder, or contains no channels");
             return Err(Failure::new(what)
-                .hint("name its FileLedger.Location: it has the folders `chains` and `index`"));
+                .hint("specify the Fabric orderer's FileLedger.Location, which contains the folders `chains` and `index`"));
         }
         let wanted = &arguments.channel;
         let is_there =
@@ -132,7 +132,7 @@ impl Source {
         Ok(())
     }
 
-    /// Leaves out the system channel of Fabric 2. This program has no use for it, and would never be ready with it.
+    /// Skips the Fabric 2 system channel, which this node does not use and which would keep it from becoming ready.
     fn set_system_channel_apart(&mut self) -> Result<(), Failure> {
         for channel in mem::take(&mut self.channels) {
             let first = self.open_blocks(&channel)?.next();
@@ -147,19 +147,19 @@ impl Source {
         Ok(())
     }
 
-    /// Names the channels that are not imported, with what to do; not on standard output if programs read that.
-    fn tell_of_left_out(&self, json: bool) {
+    /// Prints the skipped channels with next steps; to standard error in JSON mode.
+    fn print_skipped(&self, json: bool) {
         for channel in &self.system {
             let text = format!(
-                "channel {channel} is left out: it is the system channel, which orderers no longer have since Fabric 3"
+                "skipping channel {channel}: it is the system channel, which was removed in Fabric 3"
             );
             if json { eprintln!("{text}") } else { say(text) }
         }
         for channel in &self.joins {
             let file = self.location.join(JOINS).join(format!("{channel}{JOIN_SUFFIX}"));
             let text = format!(
-                "channel {channel} was to be joined and has no block yet: there is nothing to import\n  \
-                 next: once this node runs, ordain channel join --block {}",
+                "channel {channel} has a pending join and no blocks yet: there is nothing to import\n  next: \
+                 after starting this node, run ordain channel join --block {}",
                 file.display()
             );
             if json { eprintln!("{text}") } else { say(text) }
@@ -192,7 +192,7 @@ impl Source {
         bar.finish_and_clear();
         if blocks.torn_bytes() > 0 {
             let bytes = blocks.torn_bytes();
-            say(format!("  left out an incomplete block of {bytes} bytes"));
+            say(format!("  skipped an incomplete block of {bytes} bytes"));
         }
         Ok(())
     }
@@ -212,13 +212,13 @@ impl Source {
             newest_hash: hex::encode(taken.newest.hash()),
             raft_log_begins_at: logs.begin(&taken)?,
         };
-        // Last: an existing channel has its log.
+        // Finish last, so that an existing channel always has its log.
         taken.incoming.finish().map_err(refused)?;
         Ok(imported)
     }
 }
 
-/// Whether a genesis block is that of a system channel.
+/// Returns whether a genesis block belongs to a system channel.
 fn is_of_system_channel(block: &SealedBlock) -> bool {
     let config = block
         .decode()
@@ -234,7 +234,7 @@ fn next(blocks: &mut ReferenceBlocks, bar: &ProgressBar) -> Result<Option<Sealed
     Ok(block)
 }
 
-/// Refuses to import from the folder that is imported to.
+/// Rejects an import whose source and target are the same folder.
 fn refuse_same(source: &Path, target: &Folder) -> Result<(), Failure> {
     let same = match (source.canonicalize(), target.location.canonicalize()) {
         (Ok(source), Ok(target)) => source == target,
@@ -242,12 +242,12 @@ fn refuse_same(source: &Path, target: &Folder) -> Result<(), Failure> {
     };
     if same {
         let what = format!(
-            "FileLedger.Location of this node is the folder of the Fabric orderer, {}",
+            "this node's FileLedger.Location is the same as the Fabric orderer's data folder, {}",
             source.display()
         );
         return Err(Failure::new(what).hint(
-            "the originals are never changed: give the node another FileLedger.Location, or rename the folder and \
-             pass its new name",
+            "the import never modifies the source folder: set a different FileLedger.Location for this node, \
+             or rename the source folder and pass its new name",
         ));
     }
     Ok(())

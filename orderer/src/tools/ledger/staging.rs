@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::sequence::{Job, Sequence};
 use super::{damaged, pipeline, say};
 
-/// Bytes between two syncs, which bounds the memory.
+/// Number of bytes written between syncs. This limit bounds memory usage.
 const SYNC_BYTES: usize = 32 << 20;
 
 /// A verified chain that is not in use yet.
@@ -29,7 +29,8 @@ impl StagedChain<'_> {
     }
 }
 
-/// Verifies the chain in `next`, and writes it beside the channels of `factory`. After an error nothing is left.
+/// Verifies the chain returned by `next` and stages it next to the channels of `factory`. The staged data is removed on
+/// error.
 pub(super) fn take<'a>(
     factory: &'a LedgerFactory,
     channel: Option<ChannelId>,
@@ -43,10 +44,10 @@ pub(super) fn take<'a>(
             let mut sequence = sequence.borrow_mut();
             if sequence.newest().is_none() && block.number().0 != 0 {
                 let what = format!(
-                    "the first block is block {}, and a chain begins with block 0",
+                    "the input starts at block {}, but a chain must start at block 0",
                     block.number()
                 );
-                return Err(Failure::new(what).hint("give the copies from block 0 on, in order"));
+                return Err(Failure::new(what).hint("pass the files in order, starting from block 0"));
             }
             Ok(Some(sequence.take(block, None)))
         },
@@ -58,7 +59,7 @@ pub(super) fn take<'a>(
     writing.sync()?;
     let sequence = sequence.into_inner();
     if sequence.bundle().is_some_and(Bundle::has_consortiums) {
-        let what = "this is a system channel, which orderers no longer have since Fabric 3";
+        let what = "cannot import a system channel: system channels were removed in Fabric 3";
         return Err(Failure::new(what).hint("nothing was imported; import the other channels"));
     }
     match (
@@ -73,7 +74,7 @@ pub(super) fn take<'a>(
             sequence,
             bytes: writing.bytes,
         }),
-        _ => Err(damaged("there is no block to import")),
+        _ => Err(damaged("there are no blocks to import")),
     }
 }
 
@@ -98,10 +99,10 @@ impl<'a> ImportWriter<'a> {
     fn put(&mut self, job: &Job, channel: Option<&ChannelId>) -> Result<(), Failure> {
         if let Some(fault) = job.refusal() {
             return Err(damaged(&fault.text).hint(
-                "nothing was imported: the copy is damaged, or is of another channel; use another copy",
+                "nothing was imported: the backup file is corrupt or belongs to another channel; use another backup",
             ));
         }
-        let channel = channel.ok_or_else(|| damaged("the first block names no channel"))?;
+        let channel = channel.ok_or_else(|| damaged("the first block does not specify a channel"))?;
         let mut incoming = match self.incoming.take() {
             Some(incoming) => incoming,
             None => self.factory.begin_import(channel).map_err(refused)?,
@@ -131,7 +132,7 @@ impl<'a> ImportWriter<'a> {
     }
 }
 
-/// Why a chain is not imported.
+/// Converts an import error into a command failure with advice.
 pub(super) fn refused(error: ImportError) -> Failure {
     let next = match &error {
         ImportError::Exists { .. } => {
@@ -154,7 +155,7 @@ pub(super) struct ImportReport {
     pub(super) raft_log_begins_at: Option<u64>,
 }
 
-pub(super) fn tell(imported: &ImportReport, json: bool) -> Result<(), Failure> {
+pub(super) fn print_report(imported: &ImportReport, json: bool) -> Result<(), Failure> {
     if json {
         say(serde_json::to_string(imported).map_err(Failure::new)?);
         return Ok(());
@@ -166,10 +167,10 @@ pub(super) fn tell(imported: &ImportReport, json: bool) -> Result<(), Failure> {
         raft_log_begins_at,
     } = imported;
     say(format!(
-        "channel {channel} is imported: height {height}, newest hash {newest_hash}"
+        "imported channel {channel}: height {height}, newest hash {newest_hash}"
     ));
     if let Some(index) = raft_log_begins_at {
-        say(format!("  its new log starts at index {index}"));
+        say(format!("  the new consensus log starts at index {index}"));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `orderer ledger verify`: checks all that can be checked without other nodes.
+//! `orderer ledger verify`: runs all checks that do not need other nodes.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -21,48 +21,49 @@ use super::sequence::{Job, Sequence};
 use super::witnesses::{self, Witnesses};
 use super::{DAMAGED, progress, say};
 
-pub(super) const TEACHING: &str = "\
-Checks for each channel: checksums and numbers of all blocks, the links between them, data hashes, signatures, and
-each config under the one before it; that blocks name the right config block and raft members; the index and the raft
-log against the blocks; pending joins and removals. The raft log needs orderer.yaml (Consensus.WALDir).
+pub(super) const AFTER_HELP: &str = "\
+Verifies the checksums, numbers, hash links, data hashes and signatures of all blocks in each channel, and validates
+each config against the previous config. Also checks that blocks reference the correct config block and raft members,
+that the index and raft log match the blocks, and whether joins or removals are pending. Checking the raft log requires
+orderer.yaml (Consensus.WALDir).
 
-Changes nothing. If a node runs on the folder, its durable blocks are checked, but not its index and raft log. A
-stopped node cannot start until the check has ended.
+The command is read-only. If a node is running on the folder, its durable blocks are checked, but not its
+index and raft log. A stopped node cannot start until the check has finished.
 
 Examples:
   orderer ledger verify
   orderer ledger verify mychannel --config /etc/ordain/orderer.yaml
   orderer ledger verify --location /var/ordain --json | jq '.channels[].problems[]'
 
-Exit status: 0 no damage; 1 invalid command line, or a folder cannot be read; 2 damage was found, and each place is
-listed with what to do.";
+Exit status: 0 no corruption; 1 invalid command line, or a folder cannot be read; 2 corruption was found (each
+problem is listed with its location and a suggested fix).";
 
-const NEXT_DAMAGE: &str = "start the node: it fetches the blocks from other nodes of the channel; if none has them, replace \
-                           them by a copy (ordain backup, orderer ledger import): docs/operating/recover.md";
+const NEXT_DAMAGE: &str = "start the node to fetch the blocks from other nodes of the channel; if no node has them, restore them from \
+     a backup (ordain backup, orderer ledger import): docs/operating/recover.md";
 const NEXT_FORGED: &str = "do not serve this chain: compare the block with another node's, then remove the channel \
                            from this node and join it again (docs/operating/recover.md)";
 
-const NEXT_FOREIGN: &str =
-    "move the file away, or copy the channels of such a folder with `orderer ledger import --fabric`";
+const NEXT_FOREIGN: &str = "move the file out of the data folder, or import the channels from a Fabric data folder with `orderer \
+     ledger import --fabric`";
 
-const NEXT_KEPT: &str = "start the node: it takes a damaged one from its archive or from other nodes; else remove the channel \
-                         from this node and join it again";
+const NEXT_KEPT: &str = "start the node, which restores a corrupt block from its archive or from other nodes; if that fails, remove \
+     the channel from this node and join it again";
 
 /// Prefixes of our files in a channel's folder.
 const PREFIXES: [&str; 3] = ["blocks-", "kept-", "config."];
 
-/// What `orderer ledger verify` can be told.
+/// Arguments of `orderer ledger verify`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Channels to check [default: all of the folder]
+    /// Channels to check [default: all channels in the folder]
     #[arg(value_name = "CHANNEL", value_parser = |text: &str| ChannelId::parse(text))]
     channels: Vec<ChannelId>,
-    /// A channel to check, instead of the argument; may be repeated
+    /// Channel to check, as an alternative to the positional argument; may be repeated
     #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text), conflicts_with = "channels")]
     channel: Vec<ChannelId>,
     #[command(flatten)]
     folder: FolderArguments,
-    /// Print one JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     json: bool,
 }
@@ -88,14 +89,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Checks these channels, or all of the folder. Calls `each` with the result for each.
+/// Checks `channels`, or all channels in the folder if the list is empty. Calls `each` with the report of every
+/// channel.
 pub(super) fn check(
     folder: &Folder,
     channels: &[ChannelId],
     mut each: impl FnMut(&ChannelReport),
 ) -> Result<Report, Failure> {
     folder.check()?;
-    let usage = folder.look()?;
+    let usage = folder.try_lock()?;
     let mut report = Report {
         location: folder.location.clone(),
         in_use: usage.is_running(),
@@ -104,7 +106,7 @@ pub(super) fn check(
     let found = folder.channels()?;
     if let Some(unknown) = channels.iter().find(|channel| !found.contains(*channel)) {
         let what = format!("{} has no channel {unknown}", folder.location.display());
-        return Err(Failure::new(what).hint(format!("it has: {}", names(&found))));
+        return Err(Failure::new(what).hint(format!("available channels: {}", names(&found))));
     }
     let witnesses = Witnesses::gather(folder, &mut report)?;
     let chosen: Vec<_> = match channels {
@@ -153,14 +155,14 @@ fn print_channel(checked: &ChannelReport) {
 fn print_rest(report: &Report) {
     if report.in_use {
         say(format!(
-            "note: a node runs on {}; its durable blocks were checked, its index and raft log were not",
+            "note: a node is running on {}; its durable blocks were checked, but its index and raft log were skipped",
             report.location.display()
         ));
     }
     report.problems.iter().for_each(say);
     report.notes.iter().for_each(|note| say(format!("note: {note}")));
     match report.problems() {
-        0 => say("everything is sound"),
+        0 => say("no problems found"),
         1 => say("1 problem"),
         count => say(format!("{count} problems")),
     }
@@ -200,13 +202,13 @@ struct Check<'a> {
     reading: DurableReader,
     report: ChannelReport,
     sequence: Sequence,
-    /// The single blocks of a pruned chain that are still to be read.
+    /// The individual blocks retained by pruning that have not been read yet.
     kept: BTreeSet<BlockNumber>,
     /// Faults in the newest file, until it is known whether those blocks were durable.
     in_newest_file: Vec<DamagedPart>,
     /// The first missing block before the end.
     hole: Option<BlockNumber>,
-    /// Number of blocks at another place than in the index, and the first of them.
+    /// Number of blocks whose position differs from the index, and the first such block.
     misplaced: (u64, Option<BlockNumber>),
     bar: ProgressBar,
 }
@@ -253,7 +255,7 @@ impl<'a> Check<'a> {
         )?;
         let mut this = this.into_inner();
         this.bar.finish_and_clear();
-        this.judge_newest_file();
+        this.classify_newest_file();
         this.compare_with_index();
         this.compare_with_raft_log();
         this.note_rest(chain)?;
@@ -264,7 +266,7 @@ impl<'a> Check<'a> {
         Ok(this.report)
     }
 
-    /// Reads the next valid block, and notes the faults before it.
+    /// Reads the next valid block and records any faults that precede it.
     fn next_job(&mut self) -> Result<Option<Job>, Failure> {
         if let Some(job) = self.next_kept() {
             return Ok(Some(job));
@@ -283,7 +285,7 @@ impl<'a> Check<'a> {
                 Some(InspectedRecord::Missing { file, from, to }) => {
                     self.hole.get_or_insert(from);
                     self.sequence.skip();
-                    let what = format!("{} blocks before this file are not there", to.0 - from.0);
+                    let what = format!("{} blocks are missing before this file", to.0 - from.0);
                     let last = BlockNumber(to.0.saturating_sub(1));
                     self.add(
                         Problem::new("missing-blocks", what, NEXT_DAMAGE)
@@ -343,7 +345,7 @@ impl<'a> Check<'a> {
         self.add(problem);
     }
 
-    /// Notes the result for a block.
+    /// Records the check results of a block.
     fn checked(&mut self, job: Job) {
         let number = job.block.number();
         for fault in job.faults {
@@ -363,14 +365,14 @@ impl<'a> Check<'a> {
     }
 
     /// Decides whether unreadable bytes in the newest file are damage, or an unfinished write.
-    fn judge_newest_file(&mut self) {
+    fn classify_newest_file(&mut self) {
         let parts = std::mem::take(&mut self.in_newest_file);
         let vouched = self.reading.vouched().max(self.witnesses.indexed(self.channel));
         if let Some(first) = parts.first().filter(|first| first.damage.block.0 >= vouched.0) {
             self.hole.get_or_insert(first.damage.block);
             if !self.in_use {
                 self.report.notes.push(format!(
-                    "{} ends with an incomplete write from byte {} on: the next start removes it",
+                    "{} ends with an incomplete write at byte {}, which will be removed at the next startup",
                     first.damage.file.display(),
                     first.damage.offset
                 ));
@@ -391,7 +393,7 @@ impl<'a> Check<'a> {
         let indexed = self.witnesses.indexed(self.channel);
         let end = self.sequence.newest().map_or(Height::EMPTY, SealedBlock::height);
         if indexed > end && self.hole.is_none() {
-            let what = format!("the index has {indexed} blocks as durable, but the files end after {end}");
+            let what = format!("the index records {indexed} durable blocks, but the files end after {end}");
             let last = BlockNumber(indexed.0.saturating_sub(1));
             self.hole = Some(BlockNumber(end.0));
             self.add(Problem::new("missing-blocks", what, NEXT_DAMAGE).blocks(BlockNumber(end.0), last));
@@ -411,7 +413,7 @@ impl<'a> Check<'a> {
             return;
         }
         let metadata = self.sequence.carried();
-        match self.witnesses.judge_log(self.channel, newest, bundle, metadata) {
+        match self.witnesses.check_log(self.channel, newest, bundle, metadata) {
             LogCheck::Good => {}
             LogCheck::Note(note) => self.report.notes.push(note),
             LogCheck::Loss(what) => {
@@ -425,28 +427,27 @@ impl<'a> Check<'a> {
         let begins = self.reading.inspection().first();
         if begins > BlockNumber::GENESIS {
             self.report.notes.push(format!(
-                "it is pruned: before block {begins} only the blocks that it is verified by are here; the archive was not checked"
+                "the channel is pruned: below block {begins}, only the blocks needed for verification are on \
+                 disk; the archive was not checked"
             ));
         }
         if let Some((first, last)) = self.sequence.unchecked() {
             if first < begins && self.report.problems.is_empty() {
-                let what = format!(
-                    "a block that has to stay when the chain is pruned is gone, before block {first}"
-                );
+                let what = format!("a block that pruning must keep is missing before block {first}");
                 self.add(Problem::new("missing-blocks", what, NEXT_KEPT).blocks(first, first));
             }
             self.report.notes.push(format!(
-                "signatures from block {first} to {last} were not all checked: a config block before them is missing"
+                "some signatures in blocks {first} to {last} were not checked: a preceding config block is missing"
             ));
         }
         if let Some(first) = self.reading.first_held_back() {
             self.report.notes.push(format!(
-                "from block {first} on it was not checked: the newest file cannot be synced"
+                "blocks from {first} onward were not checked: the newest file cannot be synced"
             ));
         } else if self.report.blocks == 0 && self.report.problems.is_empty() {
             self.report
                 .notes
-                .push("it has no block; the next start removes it".to_owned());
+                .push("the channel has no blocks and will be removed at the next startup".to_owned());
         }
         let entries = chain.list().map_err(Failure::new)?;
         for entry in entries

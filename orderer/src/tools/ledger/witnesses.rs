@@ -1,6 +1,6 @@
 //! Checks a chain against the index, the raft log, and markers of joins and removals.
 //!
-//! Opening index or raft log writes to them, so copies in a temporary folder are checked.
+//! Opening the index or the raft log modifies it, so the checks run on copies in a temporary folder.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,21 +23,21 @@ use super::members::OwnKey;
 use super::problem::{Problem, Report};
 use crate::multichannel::consenters::StoppedLogs;
 
-pub(super) const NEXT_INDEX: &str = "nothing is lost: stop the node and delete the folder `index-v2`, and the next \
-                                     start builds it again from the blocks; then check the disk for other damage";
-const NEXT_RAFT_LOG: &str = "such a member must not vote and only follows: remove it from the channel's consenters and add it again; an only \
-     member begins a new log when it starts (docs/operating/recover.md)";
-const NEXT_BFT_LOG: &str = "start the node: it takes part again once the other consenters have ordered more blocks; if they have \
-                            no quorum without it, see docs/operating/recover.md#bft-members";
+pub(super) const NEXT_INDEX: &str = "no data is lost: stop the node and delete the folder `index-v2`; the index will be rebuilt from the blocks \
+     at the next startup. Then check the disk for other corruption";
+const NEXT_RAFT_LOG: &str = "this member must not vote and runs as a follower: remove it from the channel's consenters and add it again; \
+     a sole member starts a new log at startup (docs/operating/recover.md)";
+const NEXT_BFT_LOG: &str = "start the node: it votes again once the other consenters have ordered more blocks; if they have no quorum \
+     without it, see docs/operating/recover.md#bft-members";
 const NEXT_MARKER: &str =
-    "delete the file, or replace it by a config block of the channel, before the next start";
+    "delete the file, or replace it with a config block of the channel, before starting the node";
 
 /// Suffix of unused files in a raft log.
 const UNUSED_SUFFIX: &str = ".reserved";
 const JOINS: &str = "pendingops/join";
 const REMOVALS: &str = "pendingops/remove";
 
-/// What to do where the log of a channel with this config has lost something.
+/// Returns the advice for data loss in the log of a channel with this config.
 pub(super) fn next_for_log(config: &Bundle) -> &'static str {
     if Requirements::for_config(config).listed_identities {
         NEXT_BFT_LOG
@@ -46,18 +46,18 @@ pub(super) fn next_for_log(config: &Bundle) -> &'static str {
     }
 }
 
-/// Copies of index and raft log, and this node's identity.
+/// Copies of the index and the raft log, and this node's identity.
 pub(super) struct Witnesses {
     index: Option<SledIndex>,
     logs: StoppedLogs,
-    /// None without settings or TLS.
+    /// This node's keys, or `None` if the settings or the TLS certificate are unavailable.
     own: Option<OwnKey>,
-    /// Last, so that the copies are deleted after they are closed.
+    /// Declared last, so that the copies are deleted after they are closed.
     copies: Option<TempDir>,
 }
 
 impl Witnesses {
-    /// Copies index and raft log, unless a node runs.
+    /// Copies the index and the raft log, unless a node is running on the folder.
     pub(super) fn gather(folder: &Folder, report: &mut Report) -> Result<Self, Failure> {
         let mut gathered = Self {
             index: None,
@@ -69,13 +69,13 @@ impl Witnesses {
             return Ok(gathered);
         }
         let copies = tempfile::tempdir().map_err(|error| {
-            Failure::new(format!("cannot make a temporary folder: {error}")).hint("set TMPDIR")
+            Failure::new(format!("cannot create a temporary folder: {error}")).hint("set TMPDIR")
         })?;
         gathered.index = open_index(&folder.location, copies.path(), report)?;
         match &folder.config {
             None => report
                 .notes
-                .push("raft logs were not checked: that needs the node's orderer.yaml".to_owned()),
+                .push("raft logs were not checked: the check requires the node's orderer.yaml".to_owned()),
             Some(config) => {
                 gathered.logs = StoppedLogs::open_copies(config, copies.path(), copy)?;
                 gathered.own = OwnKey::read(&config.general).ok();
@@ -91,7 +91,7 @@ impl Witnesses {
         height.and_then(Result::ok).unwrap_or(Height::EMPTY)
     }
 
-    /// True if the index has another place for a block.
+    /// Returns true if the index records a different position for the block.
     pub(super) fn is_elsewhere(
         &self,
         channel: &ChannelId,
@@ -106,7 +106,7 @@ impl Witnesses {
     }
 
     /// Compares the raft log with a chain without gaps.
-    pub(super) fn judge_log(
+    pub(super) fn check_log(
         &self,
         channel: &ChannelId,
         newest: &SealedBlock,
@@ -116,7 +116,7 @@ impl Witnesses {
         let members = consenters(None).members(bundle, metadata).ok().flatten();
         let log = self.logs.of(&bundle.orderer().consensus_type.kind);
         let (Some(members), Some(log), Ok(newest)) = (members, log, newest.decode()) else {
-            return LogCheck::Good; // a block that cannot be read is told with the others
+            return LogCheck::Good; // an undecodable block is reported with the other block problems
         };
         log.judge(&LedgerEnd {
             channel,
@@ -133,14 +133,14 @@ fn open_index(location: &Path, copies: &Path, report: &mut Report) -> Result<Opt
     if !from.is_dir() {
         report
             .notes
-            .push("there is no index: the next start builds it from the blocks".to_owned());
+            .push("there is no index; it will be built from the blocks at the next startup".to_owned());
         return Ok(None);
     }
     copy(&from, &to)?;
     match SledIndex::open_beside(&to, location.join(OLDER_INDEX)) {
         Ok(index) => Ok(Some(index)),
-        Err(error) if error.is_outdated() => {
-            let note = format!("{error}: the next start builds it again from the blocks");
+        Err(error @ ledger::index::IndexError::Outdated) => {
+            let note = format!("{error}; the index will be rebuilt from the blocks at the next startup");
             report.notes.push(note);
             Ok(None)
         }
@@ -184,43 +184,47 @@ pub(super) fn markers(folder: &Folder, report: &mut Report) -> Result<(), Failur
     for name in folder.entries(REMOVALS)? {
         let channel = name.strip_suffix(".remove").unwrap_or(&name);
         report.notes.push(format!(
-            "a removal of channel {channel} has begun; the next start finishes it"
+            "the removal of channel {channel} is incomplete and will be finished at the next startup"
         ));
     }
     for name in folder.entries(JOINS)? {
-        look_at_join(folder.location.join(JOINS).join(&name), &name, report);
+        check_join_file(folder.location.join(JOINS).join(&name), &name, report);
     }
     let (unfinished, strangers) = folder.strangers()?;
     for name in unfinished {
         report.notes.push(format!(
-            "chains/{name} is an import that was not finished: import the channel again, or delete the folder"
+            "chains/{name} is an incomplete import: import the channel again, or delete the folder"
         ));
     }
     for name in strangers {
-        report.notes.push(format!(
-            "chains/{name} is not the name of a channel, and was not checked"
-        ));
+        report
+            .notes
+            .push(format!("skipped chains/{name}: not a valid channel name"));
     }
     Ok(())
 }
 
-fn look_at_join(path: PathBuf, name: &str, report: &mut Report) {
+fn check_join_file(path: PathBuf, name: &str, report: &mut Report) {
     let Some(channel) = name.strip_suffix(".join") else {
-        let note = format!("{} is incomplete; the next start deletes it", path.display());
+        let note = format!(
+            "{} is incomplete and will be deleted at the next startup",
+            path.display()
+        );
         return report.notes.push(note);
     };
     let block = fs::read(&path).map_err(|error| error.to_string());
-    let block =
-        block.and_then(|bytes| Block::decode(&*bytes).map_err(|error| format!("not a block: {error}")));
+    let block = block.and_then(|bytes| {
+        Block::decode(&*bytes).map_err(|error| format!("cannot decode the block: {error}"))
+    });
     let joined = block.and_then(|block| check_join_block(&block).map_err(|error| error.to_string()));
     let what = match joined {
         Err(error) => format!("the channel cannot be joined with this file: {error}"),
         Ok(bundle) if bundle.channel_id().as_str() != channel => {
-            format!("its block is of channel {}", bundle.channel_id())
+            format!("the file's block belongs to channel {}", bundle.channel_id())
         }
         Ok(_) => {
             return report.notes.push(format!(
-                "a join of channel {channel} is pending; the next start continues it"
+                "a join of channel {channel} is pending and will resume at the next startup"
             ));
         }
     };

@@ -12,9 +12,9 @@ use super::ClientLimits;
 use super::frames::{Frame, Frames, go_away};
 use super::pings::Pings;
 
-/// Longest time to send GOAWAY, and then for the client to close the connection. If the server closed it, the client might
-/// lose answers that it has not read.
-const CLOSING_TIME_MAX: Duration = Duration::from_secs(1);
+/// Timeout for sending GOAWAY, and then for the client to close the connection. If the server closed it first, the
+/// client might lose unread responses.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason that gRPC clients expect.
 const TOO_MANY_PINGS: &str = "too_many_pings";
@@ -27,7 +27,7 @@ pub struct LimitedConnection<S> {
     incoming: Frames,
     outgoing: Frames,
     pings: Pings,
-    /// When the client must have completed what it began, or GOAWAY must be sent.
+    /// Deadline for the client to complete its preface or headers, or for sending GOAWAY.
     deadline: Option<Pin<Box<Sleep>>>,
     closing: Closing,
     is_shut: bool,
@@ -93,7 +93,7 @@ where
     }
 
     fn start_closing(&mut self, reason: &str) {
-        self.deadline = Some(Box::pin(tokio::time::sleep(CLOSING_TIME_MAX)));
+        self.deadline = Some(Box::pin(tokio::time::sleep(CLOSE_TIMEOUT)));
         self.closing = Closing::SendingGoAway {
             frame: go_away(reason),
             sent: 0,
@@ -105,7 +105,7 @@ where
         deadline.is_some_and(|deadline| deadline.as_mut().poll(context).is_ready())
     }
 
-    /// Ends the connection if the client is late.
+    /// Closes the connection if the client has missed its deadline.
     fn check_deadline(&mut self, context: &mut Context<'_>) {
         if !matches!(self.closing, Closing::NotStarted) || !self.is_late(context) {
             return;
@@ -113,9 +113,9 @@ where
         self.client_limits.slow.inc();
         if self.incoming.has_begun() {
             let time = self.client_limits.header_time;
-            self.start_closing(&format!("the head of a request took longer than {time:?}"));
+            self.start_closing(&format!("timed out after {time:?} waiting for request headers"));
         } else {
-            // The client speaks another protocol, or nothing.
+            // The client uses another protocol, or has sent nothing.
             self.closing = Closing::Done;
         }
     }
@@ -123,7 +123,7 @@ where
     /// Sends the rest of GOAWAY, between other frames.
     fn poll_go_away(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if !self.is_late(context) && self.outgoing.rest() > 0 {
-            return Poll::Pending; // the writer finishes it
+            return Poll::Pending; // the writer completes the frame
         }
         while let Closing::SendingGoAway { frame, sent } = &mut self.closing {
             if *sent == frame.len() || self.outgoing.rest() > 0 {
@@ -145,10 +145,10 @@ where
     /// Waits for the client to close the connection.
     fn await_client_close(&mut self) {
         self.closing = Closing::AwaitingClient;
-        self.deadline = Some(Box::pin(tokio::time::sleep(CLOSING_TIME_MAX)));
+        self.deadline = Some(Box::pin(tokio::time::sleep(CLOSE_TIMEOUT)));
     }
 
-    /// Discards input until the client has closed the connection, or for as long as it may take.
+    /// Discards input until the client closes the connection or the deadline expires.
     fn poll_client_close(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut bytes = [0; 1024];
         let mut rest = ReadBuf::new(&mut bytes);
@@ -167,7 +167,7 @@ where
         Poll::Ready(())
     }
 
-    /// How many of `len` bytes may be written now.
+    /// Returns how many of `len` bytes may be written now.
     fn poll_room(&mut self, context: &Context<'_>, len: usize) -> Poll<io::Result<usize>> {
         match self.closing {
             Closing::NotStarted => Poll::Ready(Ok(len)),
@@ -263,7 +263,7 @@ where
                 this.await_client_close();
             }
         }
-        // Closing a socket with unread input resets the connection, and the client might lose its last answers.
+        // Closing a socket with unread input resets the connection, and the client might lose its last responses.
         if matches!(this.closing, Closing::AwaitingClient) {
             ready!(this.poll_client_close(context));
         }
@@ -281,7 +281,7 @@ mod tests {
 
     use super::*;
 
-    /// Far more than the system buffers for a connection.
+    /// Far more than the socket buffers can hold.
     const FLOOD_BYTES: usize = 16 << 20;
 
     fn limits() -> ClientLimits {
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_still_sending_reads_the_last_answer() {
+    async fn client_still_sending_receives_last_response() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
         let client = tokio::spawn(async move {

@@ -1,6 +1,7 @@
-//! Feeds systemd's watchdog while `/healthz` succeeds, so that systemd restarts a process that is alive but broken.
+//! Feeds systemd's watchdog while `/healthz` succeeds, so that systemd restarts a process that is running but
+//! unhealthy.
 //!
-//! The protocol is that of `sd_notify(3)` and `sd_watchdog_enabled(3)`.
+//! See `sd_notify(3)` and `sd_watchdog_enabled(3)` for the protocol.
 
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -18,7 +19,7 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// None unless systemd has enabled its watchdog for this process.
+    /// Returns `None` unless systemd has enabled its watchdog for this process.
     pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
         if variable("WATCHDOG_PID").is_some_and(|pid| pid != std::process::id().to_string()) {
             return None;

@@ -19,7 +19,7 @@ use tokio::task::AbortHandle;
 use super::acceptor::{Acceptor, HandshakeError};
 use super::connection::{Connection, ConnectionSlot, remote_addr};
 
-/// Connections above the limit that get a refusal at a time; others are closed at once.
+/// Maximum number of excess connections being rejected concurrently. Further ones are closed immediately.
 const SURPLUS_MAX: usize = 64;
 
 /// Accepted connections that may wait for the server.
@@ -28,22 +28,23 @@ const READY_MAX: usize = 64;
 /// Connections that the operating system queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
-/// Pause after an accept that failed for lack of resources, such as file descriptors.
+/// Delay after an accept fails for lack of resources, such as file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long the system may keep the ports of a process that was killed just before this one started.
-const RELEASE_TIME_MAX: Duration = Duration::from_secs(3);
+/// How long the OS may keep the ports of a process that was killed just before this one started.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const RELEASE_POLL: Duration = Duration::from_millis(50);
-/// A lack of resources lasts, and fails twenty times a second.
+/// The minimum interval between logged accept errors. Resource exhaustion persists, and would otherwise be logged
+/// twenty times per second.
 const ACCEPT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct Bounds {
     pub connections: usize,
-    /// Concurrent handshakes; further connections wait in the system's backlog. Slow clients can delay others by one
-    /// handshake time at most.
+    /// Maximum number of concurrent handshakes; further connections wait in the OS backlog. Slow clients can delay
+    /// others by at most one handshake timeout.
     pub handshakes: usize,
-    /// Longest time for the headers of a request.
+    /// Timeout for receiving request headers.
     pub header_time: Duration,
     /// Counts connections above the limit.
     pub refused: Counter,
@@ -83,7 +84,7 @@ pub struct Incoming {
 /// Listens on `listen`. A wildcard address covers IPv4 and, if the system has it, IPv6. An address in use is retried for
 /// a few seconds.
 pub async fn bind(listen: &Listen) -> io::Result<TcpListener> {
-    let deadline = Instant::now() + RELEASE_TIME_MAX;
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
     loop {
         match bind_once(listen).await {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
@@ -172,7 +173,7 @@ async fn accept_all(
 ) {
     let handshakes = Arc::new(Semaphore::new(bounds.handshakes.min(Semaphore::MAX_PERMITS)));
     let slots = ConnectionSlots::new(&bounds);
-    let said = Arc::<ClientErrorLimiter>::default();
+    let log_limiter = Arc::<ClientErrorLimiter>::default();
     let failures = LogLimiter::new(1, ACCEPT_LOG_INTERVAL);
     loop {
         let Ok(permit) = Arc::clone(&handshakes).acquire_owned().await else {
@@ -186,7 +187,7 @@ async fn accept_all(
                         stream,
                         acceptor.clone(),
                         ready.clone(),
-                        Arc::clone(&said),
+                        Arc::clone(&log_limiter),
                         slot,
                     ));
                 }
@@ -219,7 +220,7 @@ impl ConnectionSlots {
         }
     }
 
-    /// None: close the connection at once.
+    /// Returns `None` if the connection must be closed immediately.
     fn take(&self) -> Option<ConnectionSlot> {
         if let Ok(permit) = Arc::clone(&self.served).try_acquire_owned() {
             return Some(ConnectionSlot::Served(permit));
@@ -230,7 +231,7 @@ impl ConnectionSlots {
     }
 }
 
-/// Whether the client has gone before its connection was accepted, which is no fault of the listener.
+/// Whether the client disconnected before its connection was accepted, which is not a listener error.
 fn is_about_one_connection(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(
@@ -239,13 +240,14 @@ fn is_about_one_connection(error: &io::Error) -> bool {
     )
 }
 
-/// Performs the handshake. Logs repeated failures a few times only: clients with a wrong certificate retry for ever. Holds
-/// both permits until the connection is handed over, so that waiting ones count.
+/// Performs the handshake. Repeated failures are rate-limited in the log, because clients with a wrong certificate
+/// retry indefinitely. Holds both permits until the connection is handed over, so that queued connections count against
+/// the limits.
 async fn shake_hands(
     stream: TcpStream,
     acceptor: Acceptor,
     ready: mpsc::Sender<Connection>,
-    said: Arc<ClientErrorLimiter>,
+    log_limiter: Arc<ClientErrorLimiter>,
     (slot, _shaking): (ConnectionSlot, OwnedSemaphorePermit),
 ) {
     let remote = remote_addr(&stream).ok();
@@ -253,7 +255,7 @@ async fn shake_hands(
         Some(address) => (address.ip().to_string(), address.to_string()),
         None => ("unknown".to_owned(), "unknown".to_owned()),
     };
-    // Without this, a client that waits for each answer would wait 40 ms longer.
+    // Without `TCP_NODELAY`, a client that waits for each response would see 40 ms of extra latency.
     let _ = stream.set_nodelay(true);
     match acceptor.accept(stream).await {
         Ok(mut connection) => {
@@ -265,14 +267,14 @@ async fn shake_hands(
         }
         Err(error) => {
             let error = error.to_string();
-            if let Some(more) = said.admit(&host, &error) {
+            if let Some(more) = log_limiter.admit(&host, &error) {
                 tracing::warn!("TLS handshake failed with error {error} remoteaddress={remote}{more}");
             }
         }
     }
 }
 
-/// Port scans and load balancers connect and disconnect at once.
+/// Port scanners and load balancers disconnect immediately after connecting.
 fn is_hang_up(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, NotConnected, UnexpectedEof};
     matches!(

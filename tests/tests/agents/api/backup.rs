@@ -1,4 +1,4 @@
-//! A backup that is taken while payments are made, and restored after the disk is gone.
+//! A backup is taken during payments and restored after the loss of the disk.
 
 use std::fs;
 
@@ -6,15 +6,15 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-/// Waits until so many more payments are made.
+/// Waits until several more payments have completed.
 async fn pays_on(books: &Books) {
     let before = books.count();
     until("payments go on", async || books.count() > before + 2 * TOGETHER).await;
 }
 
 #[test]
-fn a_backup_of_an_agent_that_runs_brings_its_money_back() {
-    let runtime = Runtime::new().expect("a runtime");
+fn online_backup_restores_the_agents_funds() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut agents = MEMBERS.map(|name| members.agent(name));
@@ -22,7 +22,9 @@ fn a_backup_of_an_agent_that_runs_brings_its_money_back() {
     agents.iter().for_each(Agent::wait_until_ready);
     let id = runtime.block_on(async {
         let [bank, north, _] = &agents;
-        begin(&members, bank).await.expect("a setup and money");
+        begin(&members, bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         open(north, "south", [DEPOSIT, 0]).await
     });
     let (books, is_over) = (Arc::<Books>::default(), Arc::<AtomicBool>::default());
@@ -37,7 +39,8 @@ fn a_backup_of_an_agent_that_runs_brings_its_money_back() {
     runtime.block_on(pays_on(&books));
     is_over.store(true, Ordering::Relaxed);
     let paid = runtime.block_on(async { timeout(TIMEOUT, paying).await });
-    paid.expect("the last payment is made").expect("no panic");
+    paid.expect("the last payment should complete")
+        .expect("no task should panic");
 
     agents[1].kill();
     let key = fs::read(agents[1].key_file()).expect("a key");
@@ -59,7 +62,7 @@ fn a_backup_of_an_agent_that_runs_brings_its_money_back() {
     agents[1].launch();
     agents[1].wait_until_ready();
     runtime.block_on(async {
-        // It closes with the newest state, which the partner shows.
+        // The agent closes with the newest state, which the partner provides.
         for agent in &agents[1..] {
             until("the payment channel is closed", async || has_none(agent).await).await;
         }

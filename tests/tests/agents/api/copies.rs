@@ -1,4 +1,4 @@
-//! An old copy of an agent's folder: put back in place of the original, or running beside it.
+//! A stale copy of an agent's folder that replaces the original or runs alongside it.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +14,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.expect("cp starts").success());
 }
 
-/// Agents of all members, and a payment channel between north and south.
+/// Starts the agents of all members and opens a payment channel between north and south.
 fn start(runtime: &Runtime) -> (Members, [Agent; 3], String) {
     let mut members = Members::new();
     runtime.block_on(members.start());
@@ -23,13 +23,15 @@ fn start(runtime: &Runtime) -> (Members, [Agent; 3], String) {
     agents.iter().for_each(Agent::wait_until_ready);
     let id = runtime.block_on(async {
         let [bank, north, _] = &agents;
-        begin(&members, bank).await.expect("a setup and money");
+        begin(&members, bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         open(north, "south", [DEPOSIT, 0]).await
     });
     (members, agents, id)
 }
 
-/// What is wrong with an agent by its own words.
+/// Returns the problems that an agent reports.
 async fn findings(agent: &Agent) -> String {
     let answer = api(agent).await.get_status(GetStatusRequest {}).await;
     let channels = answer.expect("a status").into_inner().channels.into_iter();
@@ -37,7 +39,7 @@ async fn findings(agent: &Agent) -> String {
     findings.map(|finding| finding.what + "\n").collect()
 }
 
-/// Pays 5, and returns why that was not done.
+/// Attempts to pay 5, and returns the reason for any failure.
 async fn pay_five(agent: &Agent, id: &str) -> String {
     let payment = Payment {
         amount: 5,
@@ -53,17 +55,21 @@ async fn pay_five(agent: &Agent, id: &str) -> String {
     let paying = async {
         let answers = api.pay(stream::iter([request])).await;
         let answer = answers.expect("answers").into_inner().message().await;
-        answer.expect("an answer").expect("an answer").results[0]
+        answer
+            .expect("the request should get a response")
+            .expect("the request should get a response")
+            .results[0]
             .error
             .clone()
     };
-    timeout(TIMEOUT, paying).await.expect("an answer in time")
+    timeout(TIMEOUT, paying)
+        .await
+        .expect("the response should arrive in time")
 }
 
 #[test]
-fn an_agent_with_an_old_copy_of_its_folder_closes_with_the_newest_state_and_pays_on_in_a_new_payment_channel()
-{
-    let runtime = Runtime::new().expect("a runtime");
+fn stale_copy_closes_with_newest_state_and_pays_again() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, mut agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
     let (records, old) = (agents[1].records(), folder.path().join("old"));
@@ -99,8 +105,8 @@ fn an_agent_with_an_old_copy_of_its_folder_closes_with_the_newest_state_and_pays
 }
 
 #[test]
-fn a_copy_beside_the_original_is_named_and_pays_nothing_while_the_original_goes_on() {
-    let runtime = Runtime::new().expect("a runtime");
+fn concurrent_copy_is_reported_and_cannot_pay() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, mut agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
     agents[1].kill();
@@ -115,19 +121,27 @@ fn a_copy_beside_the_original_is_named_and_pays_nothing_while_the_original_goes_
         let is_told = async || {
             findings(&second)
                 .await
-                .contains("another agent with the key of this account answers")
+                .contains("another agent with this account's key is connected to")
         };
         until("the copy says that the original runs", is_told).await;
         assert!(pay_five(&second, &id).await.contains("another agent"));
-        assert_eq!(pay_five(&agents[1], &id).await, "", "the original goes on");
-        let is_told = async || findings(&agents[1]).await.contains("another agent with the key");
+        assert_eq!(
+            pay_five(&agents[1], &id).await,
+            "",
+            "the original should keep working"
+        );
+        let is_told = async || {
+            findings(&agents[1])
+                .await
+                .contains("another agent with this account's key")
+        };
         until("the original says that there is a copy", is_told).await;
     });
 }
 
 #[test]
-fn a_backup_that_is_tried_out_closes_nothing_while_its_agent_runs() {
-    let runtime = Runtime::new().expect("a runtime");
+fn trial_restore_closes_nothing_while_original_runs() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, agents, id) = start(&runtime);
     let folder = tempfile::tempdir().expect("a folder");
     let backup = folder.path().join("backup");
@@ -144,17 +158,17 @@ fn a_backup_that_is_tried_out_closes_nothing_while_its_agent_runs() {
         let is_told = async || {
             findings(&trial)
                 .await
-                .contains("this one neither pays nor closes anything there")
+                .contains("this agent will not make payments or close channels with that partner")
         };
         until("the restored agent says that the other one runs", is_told).await;
         assert_eq!(pay_five(&agents[1], &id).await, "", "nothing was closed");
     });
 }
 
-/// South's application was off when the money came, and its agent starts again before it asks.
+/// South's application is offline when the payments arrive, and its agent restarts before the application reads them.
 #[test]
 fn payments_can_be_read_by_number_after_a_restart() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (_members, mut agents, id) = start(&runtime);
     for _ in 0..3 {
         assert_eq!(runtime.block_on(pay_five(&agents[1], &id)), "");
@@ -180,7 +194,7 @@ fn payments_can_be_read_by_number_after_a_restart() {
         let payments = answers
             .message()
             .await
-            .expect("an answer")
+            .expect("the request should get a response")
             .expect("payments")
             .payments;
         let numbers: Vec<_> = payments.iter().filter_map(|payment| payment.number).collect();

@@ -6,8 +6,8 @@ use tokio::runtime::Runtime;
 use super::*;
 
 #[test]
-fn the_doctor_of_a_guard_names_an_organisation_that_the_channel_does_not_have() {
-    let runtime = Runtime::new().expect("a runtime");
+fn guard_doctor_reports_unknown_organisation() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
@@ -15,17 +15,23 @@ fn the_doctor_of_a_guard_names_an_organisation_that_the_channel_does_not_have() 
     bank.launch();
     bank.wait_until_ready();
     let told = String::from_utf8(bank.run(&["doctor", "--json"]).stdout).expect("text");
-    assert!(told.contains("Channel.GuardFor names suoth"), "{told}");
-    assert!(!told.contains("Channel.GuardFor names north"), "{told}");
+    assert!(told.contains("Channel.GuardFor lists suoth"), "{told}");
+    assert!(!told.contains("Channel.GuardFor lists north"), "{told}");
 }
 
 #[test]
 fn agent_without_its_only_orderer_warns_and_is_not_ready() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
-    let operations = Caller::plain(&bank.operations().to_string().parse().expect("an address"));
+    let operations = Caller::plain(
+        &bank
+            .operations()
+            .to_string()
+            .parse()
+            .expect("the address should be valid"),
+    );
     let status = async || operations.get("/readyz").await.expect("a response").0;
     bank.launch();
     bank.wait_until_ready();
@@ -33,7 +39,7 @@ fn agent_without_its_only_orderer_warns_and_is_not_ready() {
     let current = bank.run(&["balance"]);
     assert_eq!(String::from_utf8_lossy(&current.stderr), "");
     let findings = String::from_utf8(bank.run(&["doctor"]).stdout).expect("text");
-    assert!(findings.contains("it lists only one orderer"), "{findings}");
+    assert!(findings.contains("the file lists only one orderer"), "{findings}");
 
     bank.kill();
     members.node.kill();

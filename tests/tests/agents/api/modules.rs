@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-/// The first organisation that sends a name has it.
+/// A module that assigns each name to the first organisation that sends it.
 struct Names;
 
 impl Module for Names {
@@ -36,11 +36,11 @@ impl Module for Names {
 
 async fn send(member: &Member, name: &[u8]) -> Result<Code, MessageError> {
     let sent = timeout(TIMEOUT, member.submit_message("names", name)).await;
-    sent.expect("it comes into a block")
+    sent.expect("the message should be ordered")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_gets_the_code_of_its_module_and_its_effects_can_be_read_at_once() {
+async fn module_message_returns_code_and_effects_are_readable() {
     let mut members = Members::new();
     members.start().await;
     let bank = members.member_with("bank", Rules::default().with(Names)).await;
@@ -55,7 +55,7 @@ async fn a_message_gets_the_code_of_its_module_and_its_effects_can_be_read_at_on
             .unwrap(),
         Code::Ok
     );
-    // No protobuf messages.
+    // These names are not valid protobuf messages.
     for name in [&b"\0"[..], b"b/1", b"b/2", b"c"] {
         assert_eq!(send(&bank, name).await.unwrap(), Code::Ok);
         let owner = bank.module_record("names", name).unwrap();
@@ -79,22 +79,34 @@ async fn a_message_gets_the_code_of_its_module_and_its_effects_can_be_read_at_on
 }
 
 #[test]
-fn the_modules_that_come_with_the_agent_can_be_read_and_take_no_messages() {
-    let runtime = Runtime::new().expect("a runtime");
+fn builtin_modules_are_readable_and_reject_messages() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
     bank.launch();
     bank.wait_until_ready();
     let count = runtime.block_on(async {
-        begin(&members, &bank).await.expect("a setup and money");
-        let mut client = ModulesClient::new(transport(bank.api()).await.expect("it serves"));
+        begin(&members, &bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
+        let mut client =
+            ModulesClient::new(transport(bank.api()).await.expect("the agent should be serving"));
         let kind = Some(asset_message::Kind::Issue(Issue::default()));
         let issue = SubmitMessageRequest {
             channel: String::new(),
             module: asset::NAME.to_owned(),
             data: AssetMessage { kind }.encode_to_vec().into(),
         };
+        for more in [0, 1] {
+            // The field's key and length take five bytes.
+            let large = SubmitMessageRequest {
+                data: vec![0; (4 << 20) - 5 + more].into(),
+                ..SubmitMessageRequest::default()
+            };
+            let refused = client.submit_message(large).await.unwrap_err();
+            assert_eq!(refused.message().contains("4194304"), more == 1, "{refused}");
+        }
         let refused = client.submit_message(issue).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::PermissionDenied);
 
@@ -131,7 +143,7 @@ fn the_modules_that_come_with_the_agent_can_be_read_and_take_no_messages() {
     for (arguments, told) in [
         (&["module", "list", "notes"][..], "setup has no module `notes`"),
         (&["module", "get", "asset", "nothing"], "has no record 'nothing'"),
-        (&["module", "send", "setup", "-"], "comes with the agent"),
+        (&["module", "send", "setup", "-"], "is a built-in module"),
     ] {
         let said = bank.fail(arguments);
         assert!(said.contains(told), "{said}");

@@ -1,5 +1,5 @@
-//! A setup that would put money out of reach, or stop all agents: whoever sends it is told so, and the channel does not get it.
-//! Whoever signs one in vain is told so too.
+//! A setup that would make funds inaccessible or stop all agents is rejected before it reaches the channel. A signature
+//! that does not count produces a warning.
 
 use prost::Message as _;
 use services::modules::relay;
@@ -9,15 +9,17 @@ use tokio::runtime::Runtime;
 use super::*;
 
 #[test]
-fn a_setup_that_leaves_a_stake_behind_or_stops_all_agents_is_refused() {
-    let runtime = Runtime::new().expect("a runtime");
+fn setup_stranding_stake_or_stopping_agents_is_rejected() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
     bank.launch();
     bank.wait_until_ready();
     runtime.block_on(async {
-        begin(&members, &bank).await.expect("a setup and money");
+        begin(&members, &bank)
+            .await
+            .expect("the setup and the initial funding should succeed");
         let mut api = api(&bank).await;
         issue(&mut api, account(&members, "bank"), 100)
             .await
@@ -38,8 +40,8 @@ fn a_setup_that_leaves_a_stake_behind_or_stops_all_agents_is_refused() {
 }
 
 #[test]
-fn a_signature_that_does_not_count_is_added_with_a_warning() {
-    let runtime = Runtime::new().expect("a runtime");
+fn ineffective_signature_is_added_with_warning() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut bank = members.agent("bank");
@@ -72,7 +74,7 @@ fn a_signature_that_does_not_count_is_added_with_a_warning() {
     }
 }
 
-/// Returns why a setup is not sent.
+/// Submits an edited setup and returns the rejection.
 fn submit(runtime: &Runtime, members: &Members, bank: &Agent, edit: impl FnOnce(&mut Setup)) -> Status {
     let mut signed = members.setup(&["bank"]);
     let mut next = Setup::decode(signed.body.clone()).expect("a setup");

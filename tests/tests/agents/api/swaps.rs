@@ -1,4 +1,4 @@
-//! Swap channels by the command line, with agents that follow two channels. Both have an asset `eur`.
+//! Swap channels through the CLI, with agents that follow two channels. Both channels have an asset `eur`.
 
 use std::process::Command;
 
@@ -15,7 +15,7 @@ const OPEN: &str = "open south --own paris/eur=1000 --theirs rome/eur=2000 --win
 const OFFER: &str = "offer south --give paris/eur=100 --get rome/eur=300";
 
 #[test]
-fn the_demo_exchanges_euros_for_dollars_while_one_partner_cheats_and_the_other_is_off() {
+fn swap_demo_survives_cheating_and_offline_partners() {
     let output = Command::new(binaries::agent()).args(["demo", "--swap"]).output();
     let output = output.expect("the program starts");
     let told = String::from_utf8_lossy(&output.stdout);
@@ -48,7 +48,7 @@ fn restart(agent: &mut Agent) {
     agent.wait_until_ready();
 }
 
-/// The bank ticks on both channels, and guards for both others.
+/// The bank sends ticks on both channels and guards for the other two members.
 struct Market {
     agents: [Agent; 3],
     channels: [Members; 2],
@@ -60,7 +60,10 @@ impl Market {
         for members in &mut channels {
             members.start().await;
         }
-        let guard = channels[0].settings("bank").listen.expect("an address");
+        let guard = channels[0]
+            .settings("bank")
+            .listen
+            .expect("the address should be valid");
         let mut agents = MEMBERS.map(|name| {
             let agent = channels[0].agent(name);
             agent.tell(&match name {
@@ -97,7 +100,7 @@ impl Market {
         market
     }
 
-    /// Waits until both see on the accounts that north has paid so much in paris, and south in rome.
+    /// Waits until both members' balances show these payments, by north in paris and by south in rome.
     async fn comes_to(&self, [north, south]: [u64; 2]) {
         let expected = [
             ("north", [MONEY - north, south]),
@@ -128,7 +131,7 @@ impl Market {
             let output = north.run(&words(OPEN));
             let error = String::from_utf8_lossy(&output.stderr);
             assert!(
-                output.status.success() || error.contains("is connected"),
+                output.status.success() || error.contains("is not connected"),
                 "{error}"
             );
             output.status.success()
@@ -137,7 +140,7 @@ impl Market {
         until("south sees it", async || listed(south)[0]["stage"] == "open").await;
     }
 
-    /// South has no name for north.
+    /// South's settings do not define a partner name for north.
     async fn accept(&self) {
         let south = &self.agents[2];
         until("the offer comes", async || {
@@ -146,31 +149,31 @@ impl Market {
         .await;
         let north = account(&self.channels[0], "north");
         let other = format!("accept {north} --give rome/eur=299 --get paris/eur=100");
-        assert!(south.fail(&words(&other)).contains("does not offer that"));
+        assert!(south.fail(&words(&other)).contains("is not currently offering"));
         south.succeed(&words(&other.replace("299", "300")));
     }
 }
 
 #[test]
-fn exchanges_outlast_killed_agents_a_restored_backup_and_a_declined_opening() {
-    Runtime::new().expect("a runtime").block_on(async {
+fn swaps_survive_killed_agents_restore_and_declined_opening() {
+    Runtime::new().expect("the runtime should start").block_on(async {
         let mut market = Market::start().await;
         market.open().await;
         let north = &market.agents[1];
         for (command, told) in [
             (
                 "offer south --give eur=1 --get rome/eur=1",
-                "name the channel too",
+                "specify the channel as well",
             ),
             (
                 "offer south --give paris/eur=1001 --get rome/eur=1",
-                "not more than",
+                "must not exceed",
             ),
             (
                 "open south --own paris/eur=1 --theirs paris/eur=1",
-                "two ordering channels",
+                "two different ordering channels",
             ),
-            ("withdraw south", "has no offer"),
+            ("withdraw south", "has no pending offer"),
         ] {
             let error = north.fail(&words(command));
             assert!(error.contains(told), "{command}: {error}");

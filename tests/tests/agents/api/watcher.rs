@@ -1,7 +1,8 @@
-//! An application has payment channels of its own protocol watched, and asks how those of its agent have ended.
+//! An application asks an agent to watch the payment channels of its own protocol, and queries how the agent's payment
+//! channels were closed.
 
 #[path = "../../../released/programs/game.rs"]
-#[allow(unreachable_pub, reason = "a program of its own")]
+#[allow(unreachable_pub, reason = "a standalone program")]
 mod game;
 
 use bytes::Bytes;
@@ -21,7 +22,8 @@ use tonic::{Code, Streaming};
 
 use super::*;
 
-/// North's account leads with 100, and south's follows. No agent knows their protocol.
+/// North's account is the leader and deposits 100, and south's account is the follower. No agent implements their
+/// protocol.
 struct Pair {
     tag: ChannelTag,
     keys: [AccountKey; 2],
@@ -134,7 +136,7 @@ fn code<T>(answer: Result<T, Status>) -> Result<(), Code> {
 }
 
 async fn watcher(agent: &Agent) -> WatcherClient<Channel> {
-    WatcherClient::new(transport(agent.api()).await.expect("it serves"))
+    WatcherClient::new(transport(agent.api()).await.expect("the agent should be serving"))
 }
 
 async fn stop(agent: &Agent, id: String) -> Result<(), Code> {
@@ -150,11 +152,11 @@ async fn stop(agent: &Agent, id: String) -> Result<(), Code> {
 pub(super) async fn next<T>(stream: &mut Streaming<T>) -> Option<T> {
     timeout(TIMEOUT, stream.message())
         .await
-        .expect("it comes")
+        .expect("the event should arrive")
         .unwrap()
 }
 
-/// The bank's agent, and that of another member with this line among the settings of its channel.
+/// Starts the bank's agent, and another member's agent with `setting` added to its channel settings.
 fn start(runtime: &Runtime, name: &str, setting: &str) -> (Members, [Agent; 2]) {
     let mut members = Members::new();
     runtime.block_on(members.start());
@@ -163,7 +165,7 @@ fn start(runtime: &Runtime, name: &str, setting: &str) -> (Members, [Agent; 2]) 
     agents.iter_mut().for_each(Agent::launch);
     agents.iter().for_each(Agent::wait_until_ready);
     let begun = runtime.block_on(begin(&members, &agents[0]));
-    begun.expect("a setup and money");
+    begun.expect("the setup and the initial funding should succeed");
     (members, agents)
 }
 
@@ -191,10 +193,10 @@ async fn check_subs_and_preimages(pair: &Pair, agent: &Agent) {
     }
 }
 
-/// North cheats through the bank's agent, to which it has published state 1 only.
+/// North cheats through the bank's agent, to which north has published only state 1.
 #[test]
-fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothing_itself() {
-    let runtime = Runtime::new().expect("a runtime");
+fn published_state_refutes_old_one_after_kill() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, [bank, mut south]) = start(&runtime, "south", "UnknownPaymentChannels: leave");
     let pair = Pair::new(&members);
     runtime.block_on(async {
@@ -219,10 +221,10 @@ fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothin
         }
     });
     south.kill();
-    let before = south.log().matches("leaves it alone").count();
+    let before = south.log().matches("ignoring payment channel").count();
     south.launch();
     runtime.block_on(async {
-        let is_seen = async || south.log().matches("leaves it alone").count() > before;
+        let is_seen = async || south.log().matches("ignoring payment channel").count() > before;
         until("it has seen the payment channel", is_seen).await;
         until("it serves", async || transport(south.api()).await.is_some()).await;
         assert!(has_none(&south).await);
@@ -265,10 +267,10 @@ fn a_published_state_answers_an_old_one_after_a_kill_and_the_agent_closes_nothin
     });
 }
 
-/// South is off while north closes with state 1 and makes a move from there.
+/// South is offline while north closes with state 1 and makes a move from there.
 #[test]
 fn late_refutation_ends_the_event_stream_after_the_move() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, [bank, mut south]) = start(&runtime, "south", "UnknownPaymentChannels: leave");
     let mut pair = Pair::new(&members);
     pair.params.app = Some(nim::game(5));
@@ -333,7 +335,7 @@ fn late_refutation_ends_the_event_stream_after_the_move() {
 /// The leader has to start from four stones, so the follower wins by responding to its move.
 #[test]
 fn game_program_is_played_on_the_channel() {
-    Runtime::new().expect("a runtime").block_on(async {
+    Runtime::new().expect("the runtime should start").block_on(async {
         let mut members = Members::new();
         members.start().await;
         let (bank, south) = (members.member("bank").await, members.member("south").await);
@@ -378,14 +380,15 @@ fn game_program_is_played_on_the_channel() {
 }
 
 #[test]
-fn closes_are_streamed_listed_and_counted_also_after_a_kill() {
-    let runtime = Runtime::new().expect("a runtime");
+fn closes_are_streamed_listed_and_counted_after_kill() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let (members, [bank, mut north]) = start(&runtime, "north", "");
     let mut history = runtime.block_on(async {
         issue(&mut api(&bank).await, account(&members, "bank"), 100)
             .await
             .unwrap();
-        let mut client = ArbitratorClient::new(transport(bank.api()).await.expect("it serves"));
+        let mut client =
+            ArbitratorClient::new(transport(bank.api()).await.expect("the agent should be serving"));
         let request = ReadClosedChannelsRequest {
             follow: true,
             ..ReadClosedChannelsRequest::default()

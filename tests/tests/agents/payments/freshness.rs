@@ -10,15 +10,18 @@ use tokio::time::sleep;
 
 use super::*;
 
-/// Bytes that a slow orderer passes each second: about one block every few seconds.
+/// Bandwidth of a slow orderer in bytes per second: about one block every few seconds.
 const SLOW_BYTES: usize = 1024;
-/// Blocks that take the slow orderer several times [`TIMEOUT`].
+/// Number of blocks that takes the slow orderer several times [`TIMEOUT`] to deliver.
 const BACKLOG: usize = 100;
 
 /// Relays connections to `orderer`, and returns its own address.
 async fn proxy(orderer: String, is_slow: Arc<AtomicBool>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address").to_string();
+    let address = listener
+        .local_addr()
+        .expect("the address should be valid")
+        .to_string();
     tokio::spawn(async move {
         while let Ok((agent, _)) = listener.accept().await {
             tokio::spawn(relay(agent, orderer.clone(), Arc::clone(&is_slow)));
@@ -50,9 +53,9 @@ async fn close_behind_a_backlog(mut members: Members) {
     let north = members.member("north").await;
     in_time(set_up(&members, &bank, &["bank"])).await;
     let issued = in_time(bank.issue(EURO, north.account(), 1000)).await;
-    assert_eq!(issued.expect("an answer"), Code::Ok);
+    assert_eq!(issued.expect("the request should get a response"), Code::Ok);
 
-    // The south starts reading from the first orderer of its file.
+    // South starts reading from the first orderer in its connection file.
     let (path, is_slow) = (members.settings("south").connection, Arc::<AtomicBool>::default());
     let mut file = ConnectionFile::read(&path).expect("a connection file");
     file.orderers[0].address = proxy(file.orderers[0].address.clone(), Arc::clone(&is_slow)).await;
@@ -68,9 +71,11 @@ async fn close_behind_a_backlog(mut members: Members) {
     for _ in 0..BACKLOG {
         in_time(client.send(vec![7; 2 * SLOW_BYTES]))
             .await
-            .expect("it is accepted");
+            .expect("the envelope should be accepted");
     }
-    in_time(north.payments().close(&id)).await.expect("it is closed");
+    in_time(north.payments().close(&id))
+        .await
+        .expect("the payment channel should close");
     until(|| balance(&south) == 40).await;
     until(|| south.payments().gate_closed().is_none()).await;
 }

@@ -1,4 +1,4 @@
-//! A supplier that claims requests which there were not: it is asked for some of them, and the proof that it forges costs its bond.
+//! A supplier claims requests that were never made. It is challenged, and its forged proof forfeits its bond.
 
 use relayer::relay::{RelayRequest, RelayResponse, relay as kept};
 use services::account::{AccountKey, ChannelTag, Purpose};
@@ -12,11 +12,11 @@ use smst::{Leaf, SumTree};
 
 use super::*;
 
-/// Requests that it claims.
+/// Number of requests claimed.
 const CLAIMED: u64 = 1000;
 const CLAIM_BOND: u64 = (CLAIMED + 1) * PRICE;
 
-/// The bank's account, which sells what it does not have.
+/// The bank's account, acting as a fraudulent supplier.
 struct Forger {
     bank: Member,
     tag: ChannelTag,
@@ -35,10 +35,15 @@ impl Forger {
     async fn submit(&self, key: &[u8], kind: Said) {
         let message = RelayMessage { kind: Some(kind) };
         let code = self.bank.submitter().submit(key, relay::NAME, &message).await;
-        assert_eq!(code.expect("an answer"), Code::Ok, "{}", key.escape_ascii());
+        assert_eq!(
+            code.expect("the request should get a response"),
+            Code::Ok,
+            "{}",
+            key.escape_ascii()
+        );
     }
 
-    /// Offers the service where nobody listens.
+    /// Offers the service at an address with no listener.
     async fn offer(&self) {
         let set = |number| SetService {
             number,
@@ -66,11 +71,11 @@ impl Forger {
             bank.order(OFFER, offer, |order| said(Said::Offer(order))).await,
         ];
         for code in codes {
-            assert_eq!(code.expect("an answer"), Code::Ok);
+            assert_eq!(code.expect("the request should get a response"), Code::Ok);
         }
     }
 
-    /// A request that the application has never sent: the supplier has signed it in its place.
+    /// Builds a request that the application never sent, signed by the supplier instead.
     fn forge(&self, session: &SessionHeader, number: u64) -> smst::LeafProof {
         let key = self.bank.key();
         let request = Request {
@@ -90,7 +95,7 @@ impl Forger {
         }
     }
 
-    /// Claims forged requests. Returns the tree, and its leaves by their numbers.
+    /// Claims forged requests. Returns the leaf proofs, indexed by number.
     async fn claim(&self, session: &SessionHeader) -> Vec<LeafProof> {
         let forged: Vec<_> = (0..CLAIMED).map(|number| self.forge(session, number)).collect();
         let leaves = forged
@@ -105,8 +110,8 @@ impl Forger {
         self.submit(b"claim", Said::Claim(message)).await;
         let place = |leaf: smst::LeafProof| {
             let path: [u8; 32] = Sha256::digest(&leaf.key).into();
-            let number = tree.number_of(&path).expect("it is in the tree");
-            let proof = tree.prove(number).expect("it is in the tree");
+            let number = tree.number_of(&path).expect("the leaf should be in the tree");
+            let proof = tree.prove(number).expect("the leaf should be in the tree");
             (number, LeafProof::from(smst::LeafProof { proof, ..leaf }))
         };
         let mut placed: Vec<_> = forged.into_iter().map(place).collect();
@@ -114,14 +119,18 @@ impl Forger {
         placed.into_iter().map(|(_, leaf)| leaf).collect()
     }
 
-    /// What the application asks for.
+    /// Returns the application's challenge, if any.
     fn challenge(&self, session: &SessionHeader) -> Option<services::wire::relay::Challenged> {
         let account = self.bank.account();
         let claimed = self
             .bank
             .replica()
             .read(|state| relay::claimed(state, &session.id, account));
-        claimed.expect("a state")?.challenges.into_iter().next()
+        claimed
+            .expect("the state should be readable")?
+            .challenges
+            .into_iter()
+            .next()
     }
 
     fn beat(&self) -> u64 {
@@ -133,11 +142,11 @@ impl Forger {
             .bank
             .replica()
             .read(|state| relay::staked(state, account, EURO));
-        staked.expect("a state").total
+        staked.expect("the state should be readable").total
     }
 }
 
-/// A channel on which the bank offers the service, and north has money.
+/// Starts a channel on which the bank offers the service and north has funds.
 async fn market() -> (Members, Forger) {
     let mut members = Members::new();
     members.start().await;
@@ -162,9 +171,9 @@ async fn market() -> (Members, Forger) {
 
 /// Has the gateway open a session, and waits until it can be claimed.
 async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
-    // Nobody listens there, which the gateway finds out in a session.
+    // The supplier is unreachable, but the gateway opens a session before it finds out.
     until("a session is opened", async || {
-        let (status, text) = client.get("/today").await.expect("an answer of the gateway");
+        let (status, text) = client.get("/today").await.expect("the gateway should respond");
         status == 503 && text.contains("cannot be reached")
     })
     .await;
@@ -174,7 +183,7 @@ async fn ended_session(forger: &Forger, client: &Caller) -> SessionHeader {
             .bank
             .replica()
             .read(|state| relay::sessions_of(state, account, 1));
-        sessions.expect("a state").pop()
+        sessions.expect("the state should be readable").pop()
     };
     until("the bank knows of it", async || session().is_some()).await;
     let session = session().expect("a session");
@@ -199,7 +208,11 @@ async fn named_challenger_challenges_while_the_buyer_is_down() {
         agent.launch();
         agent.wait_until_ready();
     }
-    let session = ended_session(&forger, &Caller::plain(&gateway.parse().expect("an address"))).await;
+    let session = ended_session(
+        &forger,
+        &Caller::plain(&gateway.parse().expect("the address should be valid")),
+    )
+    .await;
     north.kill();
     forger.claim(&session).await;
     until("south challenges the claim", async || {
@@ -211,7 +224,7 @@ async fn named_challenger_challenges_while_the_buyer_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forged_proof_costs_the_bond_of_its_maker() {
+async fn forged_proof_forfeits_the_suppliers_bond() {
     let (members, forger) = market().await;
     let (account, buying) = (forger.bank.account(), members.settings("north").key.account());
     let (mut north, client) = buyer(&members);

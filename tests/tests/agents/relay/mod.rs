@@ -1,18 +1,18 @@
-//! Metered service between members, with real processes: a miner, a gateway, the nodes of the channel, and a server behind it all.
+//! Metered service between members, with real processes: a miner, a gateway, the ordering nodes and a backend server.
 //!
 //! ```text
 //! HTTP client ─> north: gateway ─> south: miner ─> back end
 //!                        └── channel of the nodes ──┘ <── bank: sees what is claimed and paid
 //! ```
 //!
-//! | file | what happens |
+//! | file | scenario |
 //! |---|---|
 //! | `killed` | miner, nodes and back end are killed in each stage of a session |
-//! | `forged` | somebody claims requests that there were not, and shows forged ones |
-//! | `told` | a request is sent again and again, and monitoring sees it all |
-//! | `back_end` | the server that does the work |
+//! | `forged` | a supplier claims requests that were never made and submits forged proofs |
+//! | `told` | a request is replayed, and monitoring reports the session |
+//! | `back_end` | the backend server |
 //!
-//! The miner's member is the only one that ticks, so the clock stands still while its agent is down, and windows can be short.
+//! Only the miner's member sends ticks, so the clock stops while its agent is down and the windows can be short.
 
 mod back_end;
 mod forged;
@@ -46,17 +46,17 @@ use back_end::BackEnd;
 const SERVICE: &str = "weather";
 const PRICE: u64 = 3;
 const BOND: u64 = 300;
-/// What north begins with, and what it stakes for a session.
+/// North's initial balance, and its stake per session.
 const MONEY: u64 = 1_000_000;
 const STAKE: u64 = 30_000;
-/// Staked by suppliers. The bond of a claim exceeds its payout.
+/// The amount that suppliers stake. The bond of a claim exceeds its payout.
 const SUPPLIER_STAKE: u64 = 10 * STAKE;
 const PAUSE: Duration = Duration::from_millis(10);
-/// Longer than anything takes here.
+/// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(2);
 const EVENTS_MAX: usize = 1000;
 
-/// In beats of 100 ms.
+/// Returns the durations of the session stages, for beats of 100 ms.
 fn windows() -> Windows {
     Windows {
         relay_session_ms: 5000,
@@ -68,7 +68,7 @@ fn windows() -> Windows {
     }
 }
 
-/// Waits for something that takes a look at other processes.
+/// Polls a condition that depends on other processes until it is true.
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     let held = async {
         while !holds().await {
@@ -76,26 +76,30 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
         }
     };
     let held = timeout(TIMEOUT, held).await;
-    assert!(held.is_ok(), "not within {TIMEOUT:?}: {what}");
+    assert!(held.is_ok(), "timed out after {TIMEOUT:?} waiting for {what}");
 }
 
-/// Gives the channel its rules, and members some money.
+/// Sets up the channel's rules and funds the members.
 async fn begin(members: &Members, bank: &Member, ticker: &str, money: &[(Account, u64)]) {
     let code = bank.setup(members.setup_with(&[ticker], windows())).await;
-    assert_eq!(code.expect("an answer"), Code::Ok);
+    assert_eq!(code.expect("the request should get a response"), Code::Ok);
     for (account, amount) in money {
         let code = bank.issue(EURO, *account, *amount).await;
-        assert_eq!(code.expect("an answer"), Code::Ok);
+        assert_eq!(code.expect("the request should get a response"), Code::Ok);
     }
 }
 
-/// The agent of north with a gateway that doubts every claim. Not started. Returns who uses it.
+/// Creates north's agent, with a gateway that challenges every claim, and a client of that gateway. Does not start the
+/// agent.
 fn buyer(members: &Members) -> (Agent, Caller) {
     let (agent, gateway) = (members.agent("north"), format!("127.0.0.1:{}", ports::free()));
     agent.tell(&format!(
         "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, ChallengeAbove: 0}}}}\n"
     ));
-    (agent, Caller::plain(&gateway.parse().expect("an address")))
+    (
+        agent,
+        Caller::plain(&gateway.parse().expect("the address should be valid")),
+    )
 }
 
 /// South sells a service, and north buys it.
@@ -104,7 +108,7 @@ struct Market {
     bank: Member,
     north: Agent,
     south: Agent,
-    /// Where gateways reach south.
+    /// Address at which gateways reach south.
     miner: String,
     back_end: BackEnd,
     client: Caller,
@@ -162,32 +166,35 @@ impl Market {
             .bank
             .replica()
             .read(|state| relay::sessions_of(state, supplier, 9));
-        left.expect("a state").is_empty()
+        left.expect("the state should be readable").is_empty()
     }
 
-    /// South has all that it has staked and earned, and nothing is reserved any more.
+    /// Asserts that south has its full stake and income, and that nothing is still reserved.
     fn check_money(&self, income: u64) {
         let supplier = self.supplier();
         let staked = self
             .bank
             .replica()
             .read(|state| relay::staked(state, supplier, EURO))
-            .expect("a state");
+            .expect("the state should be readable");
         assert_eq!(
             (staked.total, staked.reserved),
             (SUPPLIER_STAKE, 0),
             "no honest miner loses a stake"
         );
-        let balances = self.bank.balances(supplier).expect("a state");
+        let balances = self
+            .bank
+            .balances(supplier)
+            .expect("the state should be readable");
         let balance = balances.first().map_or(0, |(_, amount)| *amount);
         assert_eq!(balance, income);
     }
 }
 
-/// What an agent says of its sessions. None: it does not answer.
+/// Returns the sessions that an agent reports, or `None` if it does not respond.
 async fn sessions(agent: &Agent) -> Option<Vec<RelaySession>> {
     let target = Target {
-        address: agent.api().parse().expect("an address"),
+        address: agent.api().parse().expect("the address should be valid"),
         tls: None,
     };
     let connection = target.connect().await.ok()?;
@@ -196,7 +203,7 @@ async fn sessions(agent: &Agent) -> Option<Vec<RelaySession>> {
     Some(answer.into_inner().sessions)
 }
 
-/// What became of a supplier's part in a session.
+/// Outcome of a supplier's part in a session.
 struct Part {
     session: Bytes,
     supplier: Account,
@@ -204,7 +211,8 @@ struct Part {
     settled: Option<Settled>,
 }
 
-/// All parts of which the channel has told, the oldest first. Nothing is claimed twice.
+/// Returns the suppliers' parts in all sessions, as reported by channel events, oldest first. Asserts that no part is
+/// claimed twice.
 fn parts(bank: &Member) -> Vec<Part> {
     let (mut parts, mut next): (Vec<Part>, u64) = (Vec::new(), 0);
     loop {
@@ -219,7 +227,7 @@ fn parts(bank: &Member) -> Vec<Part> {
             }
             let told = RelayEvent::decode(event.data).expect("an event");
             let Ok(supplier) = Account::from_bytes(&told.supplier) else {
-                continue; // it is about the whole session
+                continue; // the event concerns the whole session
             };
             let known = parts
                 .iter()

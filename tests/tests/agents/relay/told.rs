@@ -1,4 +1,4 @@
-//! A session without trouble: a request that is sent again and again counts once, and whoever looks sees what becomes of it all.
+//! A session without faults: a replayed request counts once, and monitoring reports the session's progress.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,24 +10,31 @@ use tests::fixture::metrics::Scrape;
 
 use super::*;
 
-/// Requests through the gateway.
+/// Number of requests sent through the gateway.
 const REQUESTS: u64 = 30;
-/// Far from those that the gateway gives out.
+/// A request number far above those that the gateway assigns.
 const NUMBER: u64 = 1_000_000;
-/// How often the same request is sent.
+/// Number of times the same request is sent.
 const AGAIN: usize = 5;
 /// Pages that explain the metrics of an agent.
-const PAGES: [&str; 3] = ["services/README.md", "services/closing.md", "services/relay.md"];
+const PAGES: [&str; 3] = [
+    "services/operations.md",
+    "services/closing.md",
+    "services/relay.md",
+];
 const DASHBOARD: &str = "operating/grafana-agent.json";
 
 impl Market {
-    /// A request as north's gateway would sign it.
+    /// Signs a request as north's gateway would.
     fn sign(&self, path: &str) -> RelayRequest {
         let sessions = self
             .bank
             .replica()
             .read(|state| relay::sessions_of(state, self.supplier(), 1));
-        let session = sessions.expect("a state").pop().expect("a session");
+        let session = sessions
+            .expect("the state should be readable")
+            .pop()
+            .expect("a session");
         let uri: Uri = path.parse().expect("a path");
         let request = Request {
             session: session.id,
@@ -38,14 +45,17 @@ impl Market {
         RelayRequest::sign(&self.members.settings("north").key, &self.members.tag(), request)
     }
 
-    /// Returns the status of each answer.
+    /// Returns the status of each response.
     async fn send_again_and_again(&self) -> Vec<u16> {
         let signed = self.sign("/today");
-        let caller = Caller::plain(&self.miner.parse().expect("an address"));
+        let caller = Caller::plain(&self.miner.parse().expect("the address should be valid"));
         let caller = caller.with_header("ordain-relay", signed.header());
         let mut statuses = Vec::new();
         for _ in 0..AGAIN {
-            let (status, text) = caller.get("/today").await.expect("an answer");
+            let (status, text) = caller
+                .get("/today")
+                .await
+                .expect("the request should get a response");
             assert!(status == 200 || text.contains("was served already"), "{text}");
             statuses.push(status);
         }
@@ -58,14 +68,14 @@ fn docs(name: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Names of an agent's metrics in a text.
+/// Extracts the agent metric names from a text.
 fn names_in(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let names = words.filter(|word| word.starts_with("ordain_agent_") || word.starts_with("process_"));
     names.map(str::to_owned).collect()
 }
 
-/// Names in the queries of the dashboard.
+/// Returns the metric names used in the dashboard's queries.
 fn dashboard() -> BTreeSet<String> {
     let dashboard: serde_json::Value = serde_json::from_str(&docs(DASHBOARD)).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels").iter();
@@ -83,7 +93,7 @@ fn check_names(scrapes: &[Scrape]) {
         let missing: Vec<_> = names.difference(&shown).collect();
         assert!(
             missing.is_empty(),
-            "{source} name what no agent shows: {missing:?}"
+            "{source} name metrics that no agent exports: {missing:?}"
         );
     }
     let unknown = shown.difference(&explained);
@@ -94,8 +104,8 @@ fn check_names(scrapes: &[Scrape]) {
 }
 
 #[test]
-fn a_signed_request_counts_once_and_monitoring_sees_its_session() {
-    let runtime = Runtime::new().expect("a runtime");
+fn replayed_request_counts_once_and_appears_in_monitoring() {
+    let runtime = Runtime::new().expect("the runtime should start");
     let market = Market::start(&runtime, 1);
     let (is_good, client) = (|answer: &(u16, String)| answer.0 == 200, &market.client);
     runtime.block_on(async {
@@ -104,11 +114,18 @@ fn a_signed_request_counts_once_and_monitoring_sees_its_session() {
         })
         .await;
         for _ in 1..REQUESTS {
-            assert!(is_good(&client.get("/today").await.expect("an answer")));
+            assert!(is_good(
+                &client
+                    .get("/today")
+                    .await
+                    .expect("the request should get a response")
+            ));
         }
         until("the bank knows of the session", async || !market.is_settled()).await;
         assert_eq!(market.send_again_and_again().await, [200, 409, 409, 409, 409]);
-        let seen = sessions(&market.south).await.expect("an answer");
+        let seen = sessions(&market.south)
+            .await
+            .expect("the request should get a response");
         assert_eq!(
             (seen[0].stage.as_str(), seen[0].role.as_str()),
             ("active", "supplier")

@@ -1,4 +1,4 @@
-//! A ledger whose newest config does not follow the one before it.
+//! A ledger whose newest config is not a valid successor of the previous config.
 
 use std::fs;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::field::{CHANNEL, Field, TIMEOUT, refusal, set_batch};
 const OTHER: &str = "other";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_both_configs() {
+async fn invalid_committed_config_quarantines_channel_with_report() {
     let mut field = Field::start().await;
     let user = field.alpha.signer("User1");
     field.join(&field.genesis(OTHER, &[&field.alpha])).await;
@@ -30,12 +30,16 @@ async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_bo
     append(&field, &forged(&field, &tip, config));
 
     field.node.start();
-    let info = field.admin().info(&channel(CHANNEL)).await.expect("it is known");
+    let info = field
+        .admin()
+        .info(&channel(CHANNEL))
+        .await
+        .expect("the channel should exist");
     assert_eq!((info.status.as_str(), info.height), ("inactive", 3));
     let (status, reason) = refusal(field.order(&user).await);
     assert_eq!(status, Status::ServiceUnavailable as i32);
     let expected = "channel is quarantined: config block 2 does not follow config 1, which is in block 1: config has \
-                    sequence 7, expected 2; both configs are in ";
+                    sequence 7, expected 2; both configs were written to ";
     let (_, file) = reason.split_once(expected).unwrap_or_else(|| panic!("{reason}"));
     let report = fs::read_to_string(file).expect("the report");
     for part in [
@@ -47,7 +51,7 @@ async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_bo
     }
     field.node.wait_for(expected, TIMEOUT);
 
-    // Its blocks can be read, by whom the config before lets in.
+    // The blocks stay readable under the previous config's policy.
     let mut seek = Seek::range(Position::Oldest, Position::Newest);
     seek.best_effort = true;
     let mut stream = field.deliver(&user, seek).await;
@@ -56,13 +60,13 @@ async fn a_committed_config_that_does_not_follow_quarantines_its_channel_with_bo
         read += 1;
     }
     assert_eq!(read, 3);
-    // The other channel does not notice.
+    // The other channel is unaffected.
     let other = client::envelope::EnvelopeSigner::new(Arc::new(field.alpha.member("User1")), channel(OTHER));
     field.order(&other).await.expect("ordered");
 }
 
 fn channel(name: &str) -> ChannelId {
-    ChannelId::parse(name).expect("a channel name")
+    ChannelId::parse(name).expect("the channel name should be valid")
 }
 
 /// A block, signed by the node, with a config that skips some sequences.

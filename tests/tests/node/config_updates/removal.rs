@@ -1,4 +1,4 @@
-//! Taking a channel off the node: `DELETE /participation/v1/channels/{channel}`.
+//! Channel removal: `DELETE /participation/v1/channels/{channel}`.
 
 use std::fs;
 
@@ -10,11 +10,11 @@ use protos::wire::common::Status;
 use super::field::{CHANNEL, Field, TIMEOUT, refusal, replay, set_batch};
 
 fn channel() -> ChannelId {
-    ChannelId::parse(CHANNEL).expect("a channel name")
+    ChannelId::parse(CHANNEL).expect("the channel name should be valid")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_channel_ends_its_streams_and_may_come_again() {
+async fn removed_channel_closes_streams_and_can_be_rejoined() {
     let mut field = Field::start().await;
     let user = field.alpha.signer("User1");
     field.change(|root| set_batch(root, 3)).await;
@@ -30,7 +30,11 @@ async fn a_removed_channel_ends_its_streams_and_may_come_again() {
         streams.push(stream);
     }
 
-    field.admin().remove(&channel()).await.expect("it is removed");
+    field
+        .admin()
+        .remove(&channel())
+        .await
+        .expect("the channel should be removed");
     for mut stream in streams {
         let ended = tokio::time::timeout(TIMEOUT, stream.next())
             .await
@@ -66,11 +70,11 @@ async fn a_removed_channel_ends_its_streams_and_may_come_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_a_crash_cut_short_is_finished_at_the_next_start() {
+async fn interrupted_removal_completes_at_next_start() {
     let mut field = Field::start().await;
     field.order(&field.alpha.signer("User1")).await.expect("ordered");
     field.node.kill();
-    // What is on the disk right after the first durable step.
+    // Recreate the disk state right after the first durable step.
     let markers = field.folder().join("data/pendingops/remove");
     fs::write(markers.join(format!("{CHANNEL}.remove")), b"").expect("a marker");
     field.node.start();

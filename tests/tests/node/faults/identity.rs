@@ -16,7 +16,7 @@ use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};
 
 use super::{TIMEOUT, assert_refused, fetch, noise, running};
 
-/// Envelopes of `signer` get this answer, and its seeks are forbidden.
+/// Asserts that the envelopes of `signer` get this response and that its seeks are forbidden.
 async fn assert_shut_out(network: &Network, signer: &EnvelopeSigner, status: Status, text: &str) {
     let envelope = signer.transaction(Bytes::from_static(b"x")).bytes;
     assert_refused(network, envelope, status, text).await;
@@ -25,7 +25,7 @@ async fn assert_shut_out(network: &Network, signer: &EnvelopeSigner, status: Sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signer_of_another_authority_is_forbidden() {
+async fn signer_from_unknown_ca_is_forbidden() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let impostor = network.impostor();
@@ -41,14 +41,14 @@ async fn a_signer_of_another_authority_is_forbidden() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_envelope_that_was_changed_after_signing_is_forbidden() {
+async fn envelope_modified_after_signing_is_forbidden() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let signer = network.signer();
     let envelope = signer.transaction(Bytes::from_static(b"sum: 100")).bytes;
     let at = envelope.windows(8).position(|window| window == b"sum: 100");
     let mut changed = envelope.to_vec();
-    changed[at.expect("the data is there") + 5] = b'9';
+    changed[at.expect("the envelope should contain the data") + 5] = b'9';
     let text = "the signature does not verify: permission denied";
     assert_refused(&network, changed.into(), Status::Forbidden, text).await;
     let mut changed = envelope.to_vec();
@@ -58,7 +58,7 @@ async fn an_envelope_that_was_changed_after_signing_is_forbidden() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_blocks_nobody_would_take_says_so_and_one_of_the_channel_does_not() {
+async fn only_an_unacceptable_block_signer_gets_a_warning() {
     let says = "peers and clients will reject the blocks that this node signs as ";
     let network = running(&NetworkSpec::default()).await;
     assert!(!network.node.log().contains(says), "{}", network.node.log());
@@ -69,7 +69,7 @@ async fn a_node_whose_blocks_nobody_would_take_says_so_and_one_of_the_channel_do
     let network = running(&spec).await;
     network.node.wait_for(says, TIMEOUT);
     network.node.wait_for(
-        "Are General.LocalMSPID and LocalMSPDir those of an orderer",
+        "Check that General.LocalMSPID and LocalMSPDir belong to an orderer",
         TIMEOUT,
     );
 
@@ -87,14 +87,14 @@ async fn a_node_whose_blocks_nobody_would_take_says_so_and_one_of_the_channel_do
     for command in ["status", "doctor"] {
         let mut ordain = Command::new(binaries::ordain());
         ordain.args([command, "-c"]).arg(network.connection_file());
-        let output = ordain.output().expect("ordain starts");
+        let output = ordain.output().expect("ordain should start");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(!output.status.success() && text.contains("OtherMSP"), "{text}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_certificate_is_told_so() {
+async fn expired_certificate_is_rejected_with_reason() {
     let spec = NetworkSpec {
         has_expired_org: true,
         ..NetworkSpec::default()
@@ -113,7 +113,7 @@ async fn an_expired_certificate_is_told_so() {
     bystander.orders().await;
 }
 
-/// Genesis blocks that are not what they should be, with the status and a part of the text of their refusal.
+/// Invalid genesis blocks, each with the expected status and a fragment of the error message.
 fn broken_blocks(network: &Network) -> Vec<(&'static str, Bytes, u16, &'static str)> {
     let good = network.first_block(&ChannelSpec::named("other"));
     let change = |change: fn(&mut Block)| {
@@ -175,7 +175,7 @@ fn broken_blocks(network: &Network) -> Vec<(&'static str, Bytes, u16, &'static s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_genesis_block_is_refused_with_its_fault_and_leaves_nothing_behind() {
+async fn invalid_genesis_block_is_rejected_without_leftovers() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     for (what, block, status, text) in broken_blocks(&network) {
@@ -198,28 +198,37 @@ async fn a_broken_genesis_block_is_refused_with_its_fault_and_leaves_nothing_beh
     assert!(!network.data_folder().join("chains/other").exists());
     bystander.orders().await;
     let good = network.first_block(&ChannelSpec::named("other"));
-    let joined = network.join_with(&good).await.expect("the good block is taken");
+    let joined = network
+        .join_with(&good)
+        .await
+        .expect("the valid block should be accepted");
     assert_eq!((joined.status.as_str(), joined.height), ("active", 1));
     let again = network.join_with(&good).await.expect_err("it is there");
     assert_eq!(
         again.to_string(),
-        "the node refused (405): cannot join: channel already exists"
+        "the node rejected the request (405): cannot join: channel already exists"
     );
 }
 
 /// Replaces every file in `folder` by `bytes`.
 fn spoil(folder: &Path, bytes: &[u8]) {
     for entry in fs::read_dir(folder).expect("a folder") {
-        fs::write(entry.expect("an entry").path(), bytes).expect("written");
+        fs::write(entry.expect("the folder entry should be readable").path(), bytes).expect("written");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_its_signing_key_says_which_files_do_not_fit() {
+async fn wrong_signing_key_error_names_the_files() {
     let other = Network::new(&NetworkSpec::default());
     let [other_msp, _] = other.node_folders();
     let other_key = fs::read_dir(other_msp.join("keystore")).expect("a folder").next();
-    let other_key = fs::read(other_key.expect("a key").expect("an entry").path()).expect("a key");
+    let other_key = fs::read(
+        other_key
+            .expect("a key")
+            .expect("the folder entry should be readable")
+            .path(),
+    )
+    .expect("a key");
     for key in [
         &noise(1, 300)[..],
         b"",
@@ -238,9 +247,9 @@ async fn a_node_without_its_signing_key_says_which_files_do_not_fit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_its_tls_key_says_of_which_listener_and_file() {
+async fn wrong_tls_key_error_names_listener_and_file() {
     let mut network = Network::new(&NetworkSpec::default());
-    // It has the same files, and is opened first.
+    // The operations listener uses the same files and is opened first.
     network
         .node
         .set_variable("ORDERER_OPERATIONS_TLS_ENABLED", "false");
@@ -248,13 +257,16 @@ async fn a_node_without_its_tls_key_says_of_which_listener_and_file() {
     let key = fs::read(tls.join("server.key")).expect("a key");
     for (bytes, text) in [
         (&noise(1, 300)[..], "server.key"),
-        (b"", "server.key holds no private key in PEM form"),
+        (b"", "server.key contains no private key in PEM format"),
     ] {
         fs::write(tls.join("server.key"), bytes).expect("written");
         let status = network.node.start_in_vain(TIMEOUT);
         assert_eq!(status.code(), Some(1));
         let stderr = network.node.stderr();
-        assert!(stderr.contains("TLS of the general listener: "), "{stderr}");
+        assert!(
+            stderr.contains("invalid TLS configuration for the general listener: "),
+            "{stderr}"
+        );
         assert!(stderr.contains(text), "{stderr}");
     }
     fs::write(tls.join("server.key"), key).expect("written");
@@ -262,14 +274,16 @@ async fn a_node_without_its_tls_key_says_of_which_listener_and_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tls_key_that_breaks_while_the_node_runs_leaves_the_old_one_in_force() {
+async fn corrupted_tls_key_keeps_the_old_key_active() {
     let network = running(&NetworkSpec::default()).await;
     let bystander = Bystander::join(&network).await;
     let [_, tls] = network.node_folders();
     fs::write(tls.join("server.key"), noise(1, 300)).expect("written");
     network.node.reload();
     for listener in ["general", "admin"] {
-        let text = format!("TLS files of the {listener} listener are kept as they were: ");
+        let text = format!(
+            "TLS files for the {listener} listener could not be reloaded; the old files remain in use: "
+        );
         network.node.wait_for(&text, TIMEOUT);
     }
     bystander.orders().await;

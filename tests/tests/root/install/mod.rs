@@ -1,8 +1,8 @@
-//! The commands of `docs/operating/install.md`, run as they stand there: as root, on copies of the folders `/etc`, `/usr`
-//! and `/var` that nobody else sees and that are gone afterwards. Then the package again, with nothing around it.
+//! Runs the commands of `docs/operating/install.md` verbatim as root, on private temporary overlays of `/etc`, `/usr`
+//! and `/var`. Then tests the package in isolation.
 //!
-//! systemd cannot run inside a test. The programs in the folder `bin` beside this file stand in for it: they read the unit file that
-//! the page installs, and do what it says.
+//! systemd cannot run inside a test. The programs in the adjacent `bin` folder replace it: they read the unit file that
+//! the page installs and execute the unit's directives.
 
 pub(crate) mod package;
 
@@ -12,7 +12,7 @@ use std::process::Command;
 use tests::fixture::binaries;
 use tests::fixture::page::{self, Shell};
 
-pub(crate) async fn the_commands_of_the_page_install_run_and_stop_a_node() {
+pub(crate) async fn page_commands_install_run_and_stop_a_node() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let built = binaries::orderer()
         .parent()
@@ -20,16 +20,16 @@ pub(crate) async fn the_commands_of_the_page_install_run_and_stop_a_node() {
         .display()
         .to_string();
     let stand_ins = tests.join("tests/root/install/bin").display().to_string();
-    let layers = tempfile::tempdir().expect("a temporary folder");
+    let layers = tempfile::tempdir().expect("a temporary folder should be created");
     mount(&["-t", "tmpfs", "tmpfs", &layers.path().display().to_string()]);
     for folder in ["etc", "usr", "var"] {
         overlay(layers.path(), folder);
     }
     let source = tests.join("..").display().to_string();
     let variables = [("SOURCE", source), ("ORDAIN_BINARIES", built)];
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let mut shell = Shell::start(folder.path(), &variables);
-    // Before everything else that is called so.
+    // The stand-ins must shadow any other programs with the same names.
     shell.step(&page::Step {
         command: format!("PATH={stand_ins}:$PATH"),
         output: None,
@@ -40,7 +40,7 @@ pub(crate) async fn the_commands_of_the_page_install_run_and_stop_a_node() {
         printed.contains("installed"),
         "the channel is not read back:\n{printed}"
     );
-    let log = std::fs::read_to_string("/run/journal-of-orderer").expect("what the node printed");
+    let log = std::fs::read_to_string("/run/journal-of-orderer").expect("the node's log should be readable");
     assert_eq!(log.matches("Beginning to serve requests").count(), 2, "{log}");
     assert_eq!(
         log.matches("Received signal: 15 (terminated)").count(),
@@ -50,7 +50,7 @@ pub(crate) async fn the_commands_of_the_page_install_run_and_stop_a_node() {
     assert!(!log.contains("ERRO"), "{log}");
 }
 
-/// Lays an empty layer over a folder of the machine; what is written goes there.
+/// Mounts an empty overlay over a system folder, which receives all writes.
 fn overlay(layers: &Path, folder: &str) {
     let (upper, work) = (layers.join(folder), layers.join(format!("{folder}.work")));
     for layer in [&upper, &work] {
@@ -68,6 +68,6 @@ fn mount(arguments: &[&str]) {
     let status = Command::new("mount").args(arguments).status();
     assert!(
         status.expect("mount runs").success(),
-        "cannot mount {arguments:?}; is this a container without the right?"
+        "cannot mount {arguments:?}; does this container lack mount privileges?"
     );
 }

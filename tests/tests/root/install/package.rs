@@ -1,4 +1,4 @@
-//! The package by itself: unpacked into an empty folder, without this machine's programs and variables.
+//! Tests the package in isolation: unpacked into an empty folder, without this machine's programs and environment.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ fn workspace() -> PathBuf {
 }
 
 fn succeed(command: &mut Command) {
-    let output = command.output().expect("it starts");
+    let output = command.output().expect("the process should start");
     let (printed, errors) = (
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr),
@@ -19,7 +19,7 @@ fn succeed(command: &mut Command) {
     assert!(output.status.success(), "{command:?}\n{printed}{errors}");
 }
 
-/// Those of other platforms included, as Cargo does not know which ones will be asked for.
+/// Fetches all crates, including those for other platforms, because Cargo cannot predict which are needed.
 pub(crate) fn fetch_crates() {
     succeed(
         Command::new("cargo")
@@ -28,8 +28,8 @@ pub(crate) fn fetch_crates() {
     );
 }
 
-pub(crate) async fn the_package_runs_the_quickstart_where_there_is_nothing_else() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+pub(crate) async fn package_runs_quickstart_in_isolation() {
+    let folder = tempfile::tempdir().expect("a temporary folder should be created");
     let (made, root) = (folder.path().join("made"), folder.path().join("root"));
     let built = binaries::orderer().parent().expect("a folder");
     let mut package = Command::new(workspace().join("packaging/package"));
@@ -41,7 +41,7 @@ pub(crate) async fn the_package_runs_the_quickstart_where_there_is_nothing_else(
     );
 
     let names = fs::read_dir(&made).expect("the packages");
-    let mut files = names.map(|entry| entry.expect("an entry").path());
+    let mut files = names.map(|entry| entry.expect("the folder entry should be readable").path());
     let package = files.find(|path| path.extension().is_some_and(|extension| extension == "deb"));
     let package = package.expect("a .deb");
     succeed(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&root));
@@ -68,7 +68,7 @@ pub(crate) async fn the_package_runs_the_quickstart_where_there_is_nothing_else(
     pay(folder.path(), &programs);
 }
 
-/// The first page of the agent, with the installed programs.
+/// Runs the agent's introductory page with the installed binaries.
 fn pay(folder: &Path, programs: &Path) {
     let page = page::read("services/README.md").remove(0).command;
     let script = format!("trap 'kill $(cat *.pid)' EXIT\n{page}");

@@ -19,7 +19,7 @@ const STEP: &str = "  ";
 const RED: &str = "31";
 const GREEN: &str = "32";
 const YELLOW: &str = "33";
-/// Longer pairs of old and new text get a line each.
+/// Old and new text are printed on separate lines if together they exceed this length.
 const LINE_CHARS_MAX: usize = 80;
 
 /// Displays changes in the order of [`changes`](super::changes).
@@ -27,9 +27,9 @@ const LINE_CHARS_MAX: usize = 80;
 pub struct Tree<'a> {
     /// The changes.
     pub changes: &'a [Change],
-    /// Also shows versions, and groups of which only the version changes.
+    /// Whether to show versions, and groups whose only change is the version.
     pub versions: bool,
-    /// For terminals.
+    /// Whether to use terminal colours.
     pub colours: bool,
 }
 
@@ -89,7 +89,7 @@ impl Tree<'_> {
 
     fn detail(&self, f: &mut fmt::Formatter<'_>, detail: &Detail, indent: &str) -> fmt::Result {
         let Detail { name, old, new } = detail;
-        let said = |text: &String| {
+        let labelled = |text: &String| {
             if text.is_empty() {
                 name.clone()
             } else {
@@ -116,12 +116,12 @@ impl Tree<'_> {
             (Some(old), None) => writeln!(
                 f,
                 "{indent}{}",
-                self.coloured(ChangeKind::Removed, &format!("- {}", said(old)))
+                self.coloured(ChangeKind::Removed, &format!("- {}", labelled(old)))
             ),
             (None, Some(new)) => writeln!(
                 f,
                 "{indent}{}",
-                self.coloured(ChangeKind::Added, &format!("+ {}", said(new)))
+                self.coloured(ChangeKind::Added, &format!("+ {}", labelled(new)))
             ),
             (None, None) => Ok(()),
         }
@@ -150,7 +150,8 @@ impl Tree<'_> {
     }
 }
 
-/// A group's version changes with its members, which are shown themselves.
+/// Whether a group changed only its version. A group's version changes whenever its members change, and the members are
+/// shown separately.
 fn is_version_alone(change: &Change) -> bool {
     change.key.kind == Kind::Group && change.what() == ChangeKind::Changed && change.details.is_empty()
 }

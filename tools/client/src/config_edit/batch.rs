@@ -10,7 +10,7 @@ use protos::wire::orderer::{BatchSize, BatchTimeout};
 use super::EditError;
 use super::group::Group;
 
-/// New values; `None` leaves one unchanged.
+/// New batch settings. A field set to `None` is left unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BatchChange {
     /// Maximum number of envelopes in a block.
@@ -19,7 +19,7 @@ pub struct BatchChange {
     pub absolute_max_bytes: Option<u32>,
     /// Preferred maximum size of a block.
     pub preferred_max_bytes: Option<u32>,
-    /// Time until an incomplete block is cut; above 0.
+    /// Time until an incomplete block is cut. Must be greater than 0.
     pub timeout: Option<Duration>,
 }
 
@@ -39,7 +39,7 @@ pub fn set_batch(mut config: Config, change: &BatchChange) -> Result<Config, Edi
     Ok(config)
 }
 
-/// Another notation of the same duration is not a change.
+/// A different notation of the same duration is not a change.
 fn set_timeout(orderer: &mut Group<'_>, timeout: Duration) -> Result<(), EditError> {
     if timeout.is_zero() {
         let path = orderer.path_of(keys::BATCH_TIMEOUT);

@@ -1,4 +1,4 @@
-//! A list of consenters that is being edited. Raft and BFT have different messages for them.
+//! A list of consenters that is being edited. Raft and BFT use different protobuf messages for consenters.
 
 use bytes::Bytes;
 use configtx::identity::Certificate;
@@ -57,6 +57,18 @@ impl<C: Endpoint> ConsenterList<C> {
             path: self.path.clone(),
             address: address.to_string(),
         })
+    }
+
+    pub(super) fn remove(&mut self, address: &Address) -> Result<(), EditError> {
+        let index = self.find(address)?;
+        if self.list.len() == 1 {
+            return Err(EditError::LastConsenter {
+                path: self.path.clone(),
+                address: address.to_string(),
+            });
+        }
+        self.list.remove(index);
+        Ok(())
     }
 
     pub(super) fn check_certificate(&self, member: &C, pem: &Bytes) -> Result<(), EditError> {

@@ -30,7 +30,7 @@ impl<'a> Group<'a> {
         Self::root(config)?.child(keys::APPLICATION)
     }
 
-    /// The group with these names from the root down.
+    /// Returns the group at the path `names`, starting from the root.
     pub(super) fn find(config: &'a mut Config, names: &[&str]) -> Result<Self, EditError> {
         names
             .iter()
@@ -57,7 +57,7 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Reads a value; a missing one is an empty message.
+    /// Reads a value. A missing value is returned as an empty message.
     pub(super) fn value_or_default<M: Message + Default>(&self, key: &str) -> Result<M, EditError> {
         match self.value(key) {
             Err(EditError::NoValue { .. }) => Ok(M::default()),
@@ -65,7 +65,7 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Writes a value. If the content is equal, the old bytes stay, whatever their encoding.
+    /// Writes a value. If the content is unchanged, the existing encoding is preserved.
     pub(super) fn set<M: Message + Default + PartialEq>(&mut self, key: &str, message: &M) {
         let old = self.content.values.get(key);
         if old.is_some_and(|old| M::decode(old.value.clone()).as_ref() == Ok(message)) {

@@ -14,18 +14,17 @@ use super::group::Group;
 /// The group whose capabilities are set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CapabilityGroup {
-    /// Required of all nodes and peers of the channel.
+    /// Capabilities required of all nodes and peers of the channel.
     Channel,
-    /// Required of its orderers.
+    /// Capabilities required of the channel's orderers.
     Orderer,
-    /// Required of its peers.
+    /// Capabilities required of the channel's peers.
     Application,
 }
 
 /// Replaces the capabilities of a group.
 ///
-/// Those of the channel and of the orderers must be known to this version; those of the applications concern only
-/// peers.
+/// Channel and orderer capabilities must be known to this version. Application capabilities concern only peers.
 pub fn set_capabilities(
     mut config: Config,
     group: CapabilityGroup,

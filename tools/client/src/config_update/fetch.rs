@@ -1,4 +1,4 @@
-//! Fetches the config in force.
+//! Fetches the current config.
 
 use configtx::Bundle;
 use configtx::bundle::BundleError;
@@ -20,7 +20,7 @@ pub struct FetchedConfig {
     pub newest: BlockNumber,
 }
 
-/// Why the config cannot be fetched.
+/// Error fetching the config.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     /// The node does not deliver blocks.
@@ -38,15 +38,15 @@ pub enum FetchError {
         source: MetadataError,
     },
     /// The config block has no valid config.
-    #[error("config in block {number}: {source}")]
+    #[error("invalid config in block {number}: {source}")]
     Config {
         /// Number of the block.
         number: BlockNumber,
-        /// Why the config is invalid.
+        /// The validation error.
         source: Box<BundleError>,
     },
     /// The config belongs to another channel.
-    #[error("the node was asked for channel {asked} and delivered the config of {got}")]
+    #[error("requested channel {asked}, but the node delivered the config of {got}")]
     OtherChannel {
         /// The requested channel.
         asked: ChannelId,
@@ -57,8 +57,8 @@ pub enum FetchError {
 
 /// Fetches the newest block, and the config block that it refers to.
 ///
-/// Links and signatures are not verified. With a wrong config the channel refuses the resulting update, since an
-/// update contains the versions it was computed from.
+/// Links and signatures are not verified. If the fetched config is wrong, the channel rejects the resulting update,
+/// because an update contains the versions that it was computed from.
 pub async fn newest_config(
     connection: &Connection,
     signer: &EnvelopeSigner,
@@ -89,7 +89,7 @@ pub async fn newest_config(
     })
 }
 
-/// Works even while consensus reports an error, when the config is most needed.
+/// Fetches one block. Works even while consensus reports an error, which is when the config is most needed.
 async fn one(
     connection: &Connection,
     signer: &EnvelopeSigner,

@@ -1,4 +1,4 @@
-//! Waits until an update is in a block, or cannot be in one any more.
+//! Waits until an update is committed, or can no longer be committed.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub struct OrderedUpdate {
 #[deprecated(note = "renamed to OrderedUpdate")]
 pub type Ordered = OrderedUpdate;
 
-/// Why an update was not found in a block.
+/// Error waiting for an update to be committed.
 #[derive(Debug, thiserror::Error)]
 pub enum WaitError {
     /// Another update was ordered first, and this one is outdated. It will never be ordered.
@@ -40,11 +40,11 @@ pub enum WaitError {
     Overtaken {
         /// Block with the other update.
         number: BlockNumber,
-        /// Why this one does not fit.
+        /// The reason that this update no longer applies.
         reason: Box<UpdateError>,
     },
-    /// Not found in time. It may still be ordered.
-    #[error("the update was accepted and was in no block within {} s; it may be ordered yet", time_max.as_secs())]
+    /// The update was not found in time. It may still be ordered.
+    #[error("the update was accepted but not committed within {} s; it may still be ordered", time_max.as_secs())]
     Timeout {
         /// The time limit.
         time_max: Duration,
@@ -60,20 +60,20 @@ pub enum WaitError {
     Block {
         /// Number of the block.
         number: BlockNumber,
-        /// Why.
+        /// The decoding error.
         source: ConfigBlockError,
     },
     /// A config block has an invalid config.
-    #[error("config in block {number}: {source}")]
+    #[error("invalid config in block {number}: {source}")]
     Config {
         /// Number of the block.
         number: BlockNumber,
-        /// Why.
+        /// The validation error.
         source: Box<BundleError>,
     },
 }
 
-/// Reads blocks from `first` on until one has `update`, for at most `time_max`.
+/// Reads blocks starting at `first` until one contains `update`, for at most `time_max`.
 ///
 /// Of several updates that were computed from the same config and change the same elements, only the first one
 /// ordered is valid; nodes drop the others silently (`docs/spec/rules.md` §4). This function reports that.
@@ -89,22 +89,23 @@ pub async fn wait_until_ordered(
         ..Seek::follow(Position::Number(first))
     };
     let mut stream = DeliverStream::new(connection, signer.clone(), seek, Resume::default());
-    let look = async {
+    let search = async {
         loop {
             let block = stream.next().await?.ok_or_else(|| DeliverError::Malformed {
-                reason: "a stream without an end came to its end".to_owned(),
+                reason: "the block stream ended unexpectedly".to_owned(),
             })?;
-            if let Some(ordered) = judge(&block, update)? {
+            if let Some(ordered) = find_update(&block, update)? {
                 return Ok(ordered);
             }
         }
     };
-    let in_time = tokio::time::timeout(time_max, look).await;
+    let in_time = tokio::time::timeout(time_max, search).await;
     in_time.unwrap_or(Err(WaitError::Timeout { time_max }))
 }
 
-/// Whether `sealed` has `update`. Fails if it has another update that makes this one invalid.
-fn judge(sealed: &SealedBlock, update: &UpdateEnvelope) -> Result<Option<OrderedUpdate>, WaitError> {
+/// Checks whether the block `sealed` contains `update`. Fails if the block contains another update that invalidates
+/// `update`.
+fn find_update(sealed: &SealedBlock, update: &UpdateEnvelope) -> Result<Option<OrderedUpdate>, WaitError> {
     let number = sealed.number();
     let decoded = sealed.decode()?;
     if !block::is_config_block(&decoded) {
@@ -112,14 +113,14 @@ fn judge(sealed: &SealedBlock, update: &UpdateEnvelope) -> Result<Option<Ordered
     }
     let read = ConfigBlock::read(&decoded).map_err(|source| WaitError::Block { number, source })?;
     let sequence = ConfigSeq(read.config.sequence);
-    if read.last_update.is_some_and(|last| holds(&last, update)) {
+    if read.last_update.is_some_and(|last| is_same_update(&last, update)) {
         return Ok(Some(OrderedUpdate { number, sequence }));
     }
     refuse_if_stale(number, &decoded, update).map(|()| None)
 }
 
-/// Compares the update alone: another client may have submitted it with more signatures.
-fn holds(last: &Envelope, update: &UpdateEnvelope) -> bool {
+/// Compares only the update, because another client may have submitted the same update with more signatures.
+fn is_same_update(last: &Envelope, update: &UpdateEnvelope) -> bool {
     let opened = Opened::open(last.encode_to_vec().into());
     let content = opened
         .ok()

@@ -58,9 +58,9 @@ pub struct ConfigtxFile {
 /// An organisation as in a channel's config.
 #[derive(Clone, Debug)]
 pub struct DescribedOrganization {
-    /// Its group.
+    /// The organisation's config group.
     pub group: ConfigGroup,
-    /// Whether it runs orderers or uses channels.
+    /// Whether this is an orderer organisation or an application organisation.
     pub kind: Organisation,
     /// Warnings about its files, one line each.
     pub warnings: Vec<String>,
@@ -70,7 +70,7 @@ impl ConfigtxFile {
     /// Reads and checks `file`. `variables` override its values.
     ///
     /// # Errors
-    /// The file is missing, empty or not YAML, or has an invalid key or value.
+    /// Returns an error if the file is missing, empty or not YAML, or has an invalid key or value.
     pub fn read(file: &Path, variables: Variables<'_>) -> Result<Self, ConfigtxError> {
         Self::of_document(&yaml::read(file)?, variables)
     }
@@ -95,7 +95,8 @@ impl ConfigtxFile {
     /// Reads the profile `name` with all files it names.
     ///
     /// # Errors
-    /// There is no such profile, it is incomplete or inconsistent, or a file is missing or unusable.
+    /// Returns an error if the profile is missing, incomplete or inconsistent, or a referenced file is missing or
+    /// unusable.
     pub fn profile(&self, name: &str) -> Result<ReadProfile, ConfigtxError> {
         let Some(section) = self.root.profiles.get(name) else {
             return Err(ConfigtxError::NoProfile {
@@ -116,7 +117,7 @@ impl ConfigtxFile {
     /// else an application organisation.
     ///
     /// # Errors
-    /// As for a profile. A section `Orderer` at the top level must be complete as well.
+    /// Fails in the same cases as reading a profile. A top-level `Orderer` section must also be complete.
     pub fn organization(&self, name: &str) -> Result<DescribedOrganization, ConfigtxError> {
         if let Some(orderer) = &self.root.orderer {
             convert::check_orderer(orderer).map_err(|fault| self.at(fault))?;
@@ -170,7 +171,7 @@ impl ConfigtxFile {
     }
 }
 
-/// An organisation described by configtxgen.
+/// Returns the empty group of an organisation marked `SkipAsForeign`.
 fn foreign_group() -> ConfigGroup {
     ConfigGroup {
         mod_policy: keys::ADMINS.to_owned(),

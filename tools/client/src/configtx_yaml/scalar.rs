@@ -1,7 +1,8 @@
 //! Converts scalars to numbers, bools, durations and strings.
 //!
-//! Like Fabric's tool in two steps: a plain scalar first gets the type that it looks like, which quoted ones and
-//! environment variables do not, and is then converted to the type of the key (`docs/spec/tools.md` §2.2).
+//! Like Fabric's tool, this works in two steps: the type of a plain scalar is inferred first (quoted scalars and
+//! environment variables are always strings), and the value is then converted to the key's type (`docs/spec/tools.md`
+//! §2.2).
 
 use configtx::duration::GoDuration;
 
@@ -9,11 +10,11 @@ use configtx::duration::GoDuration;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scalar<'a> {
     pub(super) text: &'a str,
-    /// Quoted, or from the environment: always a string.
+    /// Whether the scalar is quoted or comes from the environment. Such a scalar is always a string.
     pub(super) quoted: bool,
 }
 
-/// The type that a scalar looks like.
+/// The inferred type of a scalar.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum InferredScalar {
     Bool(bool),
@@ -23,7 +24,7 @@ enum InferredScalar {
 }
 
 impl Scalar<'_> {
-    fn look(&self) -> InferredScalar {
+    fn infer(&self) -> InferredScalar {
         if self.quoted {
             return InferredScalar::Text;
         }
@@ -44,9 +45,9 @@ impl Scalar<'_> {
         )
     }
 
-    /// As an integer: fractions are cut off, true is 1, an empty string is 0.
+    /// Converts to an integer: fractions are truncated, true is 1, and an empty string is 0.
     pub(super) fn whole(&self) -> Option<i128> {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Bool(value) => Some(value.into()),
             InferredScalar::Integer(value) => Some(value),
             InferredScalar::Float(value) => cut_off(value),
@@ -57,17 +58,17 @@ impl Scalar<'_> {
         }
     }
 
-    /// As an integer, or a size such as `512kb` or `99 MB`.
+    /// Converts to an integer, also accepting sizes such as `512kb` or `99 MB`.
     pub(super) fn size(&self) -> Option<i128> {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Text => self.whole().or_else(|| size(self.text)),
             _ => self.whole(),
         }
     }
 
-    /// As a bool; also a number, where 0 is false, or `t`, `f` and similar. Not `yes`, `no`, `on`, `off`.
+    /// Converts to a bool. Accepts numbers (0 is false), `t`, `f` and similar, but not `yes`, `no`, `on` or `off`.
     pub(super) fn bool(&self) -> Option<bool> {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Bool(value) => Some(value),
             InferredScalar::Integer(value) => Some(value != 0),
             InferredScalar::Float(value) => Some(value != 0.0),
@@ -79,17 +80,17 @@ impl Scalar<'_> {
         }
     }
 
-    /// As a duration: `1m30s`, or a number of nanoseconds.
+    /// Converts to a duration, from `1m30s` or a number of nanoseconds.
     pub(super) fn duration(&self) -> Option<GoDuration> {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Text => self.text.parse().ok(),
             _ => i64::try_from(self.whole()?).ok().map(GoDuration::from_nanos),
         }
     }
 
-    /// As a string. Plain numbers are normalised: `0x10` becomes `16`.
+    /// Converts to a string. Plain numbers are normalised: `0x10` becomes `16`.
     pub(super) fn text(&self) -> String {
-        match self.look() {
+        match self.infer() {
             InferredScalar::Bool(value) => u8::from(value).to_string(),
             InferredScalar::Integer(value) => value.to_string(),
             InferredScalar::Float(value) => value.to_string(),
@@ -98,7 +99,8 @@ impl Scalar<'_> {
     }
 }
 
-/// Decimal, `0x`, `0o`, `0b`, and octal with a leading 0, with or without a sign; at most 64 bits.
+/// Parses an optionally signed integer of at most 64 bits: decimal, prefixed with `0x`, `0o` or `0b`, or octal with a
+/// leading 0.
 fn integer(text: &str) -> Option<i128> {
     let (negative, digits) = match text.as_bytes().first()? {
         b'-' => (true, &text[1..]),
@@ -141,14 +143,14 @@ fn is_decimal_float(text: &str) -> bool {
 
 #[expect(
     clippy::cast_possible_truncation,
-    reason = "cutting off is the rule, and the range was checked"
+    reason = "truncation is intended, and the range was checked"
 )]
 fn cut_off(value: f64) -> Option<i128> {
     const BEYOND_64_BITS: f64 = 18_446_744_073_709_551_616.0;
     (value.abs() < BEYOND_64_BITS).then_some(value as i128)
 }
 
-/// Digits, blanks, and one of `k`, `m`, `g` with or without `b`, in any letter case.
+/// Parses a size: digits, optional whitespace, and a case-insensitive unit `k`, `m` or `g`, optionally followed by `b`.
 fn size(text: &str) -> Option<i128> {
     let lower = text.to_ascii_lowercase();
     let number_and_unit = lower.strip_suffix('b').unwrap_or(&lower);
@@ -178,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers_in_every_form() {
+    fn integers_parse_in_every_notation() {
         let cases = [
             ("500", 500),
             ("0x20", 32),
@@ -214,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_numbers() {
+    fn non_numeric_strings_are_rejected() {
         for text in [
             "seven",
             "yes",
@@ -265,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn bools_in_the_usual_spellings_and_as_numbers() {
+    fn bools_parse_from_words_and_numbers() {
         for text in ["true", "True", "TRUE", "1", "t", "T", "0.5", "-3"] {
             assert_eq!(plain(text).bool(), Some(true), "{text}");
         }
@@ -281,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_texts_of_go_or_nanoseconds() {
+    fn durations_parse_from_go_syntax_or_nanoseconds() {
         assert_eq!(plain("1m30s").duration(), "90s".parse().ok());
         assert_eq!(plain("2500000000").duration(), "2.5s".parse().ok());
         assert_eq!(plain("-1s").duration(), "-1s".parse().ok());
@@ -292,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_numbers_become_texts_in_their_usual_form() {
+    fn plain_numbers_are_normalised_as_strings() {
         for (text, value) in [
             ("0x10", "16"),
             ("1.10", "1.1"),
@@ -308,7 +310,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_makes_any_of_them_panic(text in "[-+.0-9_xobkmgeE ]{0,12}|\\PC{0,6}", quoted: bool) {
+        fn arbitrary_scalars_never_panic(text in "[-+.0-9_xobkmgeE ]{0,12}|\\PC{0,6}", quoted: bool) {
             let scalar = Scalar { text: &text, quoted };
             let _ = (scalar.whole(), scalar.size(), scalar.bool(), scalar.duration(), scalar.text());
         }

@@ -3,7 +3,7 @@
 use super::scalar::Scalar;
 use crate::yaml::{Entry, Node, Value};
 
-/// Looks up an environment variable. An empty one counts as missing.
+/// Looks up an environment variable. An empty variable is treated as unset.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The position of a value.
@@ -57,7 +57,7 @@ impl Fault {
 pub(super) struct Setting<'a> {
     pub(super) at: ValuePosition,
     given: ValueSource<'a>,
-    /// The variable that could override it; none inside lists.
+    /// The environment variable that can override this value; `None` inside lists.
     variable_name: Option<String>,
     variables: Variables<'a>,
 }
@@ -154,7 +154,7 @@ impl<'a> Setting<'a> {
         }
     }
 
-    /// An error that names the expected value.
+    /// Returns an error that describes the expected value and the value found.
     pub(super) fn expected(&self, expected: &str) -> Fault {
         let found = match &self.given {
             ValueSource::Environment(text) => format!("{text:?}"),
@@ -162,7 +162,7 @@ impl<'a> Setting<'a> {
             ValueSource::File(node) => match &node.value {
                 Value::Scalar(scalar) => format!("{:?}", scalar.text),
                 Value::List(_) => "a list".to_owned(),
-                Value::Map(_) => "a map of keys".to_owned(),
+                Value::Map(_) => "a map".to_owned(),
             },
         };
         self.at.wrong(format!("should be {expected}, not {found}"))

@@ -23,7 +23,7 @@ pub use settings::{NEW_VIEW_ADVICE, oversized_new_view};
 
 use crate::tls::{holds_for, names};
 
-/// Why a config update would harm the channel.
+/// The reason that a config update would harm the channel.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpdateError {
@@ -34,30 +34,30 @@ pub enum UpdateError {
     #[error(transparent)]
     Host(#[from] WrongHost),
     /// The policy for block signatures does not name the consenters.
-    #[error("policy {BLOCK_VALIDATION_PATH} is not the one that follows from the BFT consenters")]
+    #[error("policy {BLOCK_VALIDATION_PATH} does not match the BFT consenters")]
     BlockValidation,
     /// An entry does not have the keys of the node at its address.
     #[error(transparent)]
     Mismatch(Box<Mismatch>),
     /// A running node does not listen at its new address.
-    #[error("the node of consenter {given} is running, but does not respond at this address")]
+    #[error("consenter {given} is running, but does not respond at this address")]
     Address {
         /// The address in the entry.
         given: String,
     },
     /// The channel would not accept the blocks that a running node signs.
-    #[error("the channel would reject the blocks of the node at {address}: {problem}")]
+    #[error("the channel would reject blocks signed by the node at {address}: {problem}")]
     Signer {
         /// Address of the node.
         address: String,
-        /// Why its enrolment certificate is invalid.
+        /// The reason that the node's enrolment certificate is invalid.
         problem: Box<consenters::Problem>,
     },
 }
 
 /// A TLS server certificate that is not valid for the host of its consenter.
 #[derive(Debug, thiserror::Error)]
-#[error("the other consenters could not reach {address}: its certificate is for {hosts}")]
+#[error("the other consenters would be unable to connect to {address}: its certificate is for {hosts}")]
 pub struct WrongHost {
     address: String,
     hosts: String,
@@ -71,14 +71,14 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<S
     let mut warnings = Vec::new();
     for fault in consenters::check_update(old, new, now)? {
         if is_bft_tls_fault(new, &fault) {
-            warnings.push(format!("{fault}. Its node must use a renewed one"));
+            warnings.push(format!("{fault}. The node must use a renewed certificate"));
             continue;
         }
         if !fault.problem.is_revocation() {
             return Err(ConsenterError::Invalid(Box::new(fault)).into());
         }
         warnings.push(format!(
-            "{fault}. It counts as failed until it is replaced or removed (ordain config replace-consenter)"
+            "{fault}. The consenter counts as failed until it is replaced or removed (ordain config replace-consenter)"
         ));
     }
     let before = entries(old);
@@ -96,7 +96,8 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<S
     Ok(warnings)
 }
 
-/// Checks the host names in the entry's TLS server certificate. An unreadable certificate is a fault of the entry instead.
+/// Checks the host names in the entry's TLS server certificate. An unreadable certificate is not reported here, but by
+/// the validation of the entry.
 pub fn check_host(entry: &Consenter) -> Result<(), WrongHost> {
     let Ok(certificate) = Certificate::from_pem(&entry.server_tls_cert) else {
         return Ok(());
@@ -120,7 +121,8 @@ pub fn are_affected(old: &Bundle, new: &Bundle) -> bool {
     entries(old) != entries(new) || rules(old) != rules(new) || old.capabilities() != new.capabilities()
 }
 
-/// BFT members can renew their TLS certificates without a config update.
+/// Whether `fault` concerns the TLS certificate of a BFT member. BFT members can renew their TLS certificates without a
+/// config update.
 fn is_bft_tls_fault(config: &Bundle, fault: &Fault) -> bool {
     config.orderer().is_bft() && !fault.problem.is_about_identity()
 }

@@ -1,7 +1,8 @@
 //! Compares consenter entries with the keys of running nodes.
 //!
-//! A node's admin listener reports all its certificates. Without it, a TLS handshake gives the server certificate, and on a Raft
-//! channel the signature of a block gives the enrolment certificate, since each node signs its own copy.
+//! A node's admin listener reports all its certificates. If the admin listener is unavailable, a TLS handshake provides
+//! the server certificate, and on a Raft channel the signature of a block provides the enrolment certificate, since
+//! each node signs its own copy.
 
 use std::time::{Duration, SystemTime};
 
@@ -26,8 +27,8 @@ use crate::config_edit::bft_consenter::Enrolment;
 use crate::connection::Target;
 use crate::crypto::pem_block;
 use crate::deliver::{DeliverStream, Position, Resume, Seek};
-use crate::doctor::channel::authorities;
-use crate::doctor::dial::dial;
+use crate::diagnostics::channel::authorities;
+use crate::diagnostics::dial::dial;
 use crate::envelope::EnvelopeSigner;
 use crate::participation::keys::KeyStatus;
 use crate::status::NodeAccess;
@@ -43,14 +44,14 @@ pub struct RunningNodes(pub(super) Vec<RunningNode>);
 /// A node that could be reached.
 #[derive(Clone, Debug, Default)]
 pub struct RunningNode {
-    /// At least one.
+    /// Never empty.
     pub(super) addresses: Vec<String>,
-    /// The addresses that were given with its admin listener, but did not respond when dialled.
+    /// The addresses that were listed together with the node's admin listener, but did not respond when dialled.
     pub(super) unreachable: Vec<String>,
-    /// Its TLS server certificates in PEM: the one in use, and a new one in its files.
+    /// The node's TLS server certificates in PEM: the certificate in use, and any new certificate in the node's files.
     pub(super) servers: Vec<Bytes>,
     pub(super) enrolment: Option<Enrolment>,
-    /// The report of its admin listener.
+    /// The key status reported by the node's admin listener.
     pub(super) keys: Option<KeyStatus>,
     pub(super) serves_blocks: bool,
 }
@@ -58,7 +59,7 @@ pub struct RunningNode {
 /// An entry that does not have the key of the node at its address.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error(
-    "the node at {} does not order with its consenter entry: the entry has {}",
+    "the node at {} does not use the keys in its consenter entry: the entry has {}",
     address(entry),
     describe(certificate, owner.as_deref())
 )]
@@ -75,22 +76,22 @@ pub struct Mismatch {
 fn describe(certificate: &str, owner: Option<&str>) -> String {
     match owner {
         Some(owner) => format!("the {certificate} certificate of the node at {owner}"),
-        None => format!("another {certificate} key than the node"),
+        None => format!("a different {certificate} key than the node"),
     }
 }
 
 impl RunningNode {
-    /// Its enrolment certificate, if known.
+    /// Returns the node's enrolment certificate, if known.
     pub fn enrolment(&self) -> Option<&Enrolment> {
         self.enrolment.as_ref()
     }
 
-    /// The report of its admin listener, if that responded.
+    /// Returns the key status reported by the node's admin listener, if the listener responded.
     pub fn keys(&self) -> Option<&KeyStatus> {
         self.keys.as_ref()
     }
 
-    /// Whether it delivered the block that [`RunningNodes::read_signers`] requested.
+    /// Whether the node delivered the block that [`RunningNodes::read_signers`] requested.
     pub fn serves_blocks(&self) -> bool {
         self.serves_blocks
     }
@@ -120,7 +121,8 @@ impl RunningNode {
         own.is_some_and(|own| has_same_key(&own.certificate, pem))
     }
 
-    /// While a node's files have a new key, it does not report the one in use.
+    /// Whether the node is known not to have this enrolment key. During a key rotation the node does not report the key
+    /// in use, so the result is false.
     fn lacks_enrolment_key(&self, pem: &[u8]) -> bool {
         let is_rotating = self.keys.as_ref().is_some_and(|keys| keys.has_new_enrolment_key);
         self.enrolment.is_some() && !is_rotating && !self.has_enrolment_key(pem)
@@ -178,13 +180,14 @@ impl RunningNodes {
         join_all(unknown.map(|node| read_signer(node, tls, signer, number))).await;
     }
 
-    /// The node at the entry's address; or else, as that address may be unreachable from here, the node with its TLS key.
+    /// Returns the node at the entry's address, or else the node with the entry's TLS key, because the address may be
+    /// unreachable from this host.
     pub fn of(&self, entry: &Consenter) -> Option<&RunningNode> {
         let by_key = || Some(&self.0[self.with_server_key(&entry.server_tls_cert)?]);
         self.at(&address(entry)).or_else(by_key)
     }
 
-    /// The entries of `config` by which the other members would not recognise their nodes.
+    /// Returns the entries of `config` that do not match the keys of their nodes.
     pub fn mismatches(&self, config: &Bundle) -> Vec<Mismatch> {
         let is_bft = config.orderer().is_bft();
         let entries = entries(config).into_iter();
@@ -193,8 +196,9 @@ impl RunningNodes {
 
     /// Checks the consenters of `new`, which follows `old`, and returns warnings.
     ///
-    /// An existing consenter may get a key that its node does not have yet, since the config can be updated before the node.
-    /// That is refused if the key is another node's, or if several such entries leave no quorum.
+    /// An existing consenter may get a key that its node does not have yet, since the config can be updated before the
+    /// node. The update is rejected if the key belongs to another node, or if the mismatched entries would leave the
+    /// channel without a quorum.
     pub fn check_update(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
         let (before, mismatches) = (entries(old), self.mismatches(new));
         let is_same_type = old.orderer().consensus_type.kind == new.orderer().consensus_type.kind;
@@ -210,7 +214,7 @@ impl RunningNodes {
                 return Err(UpdateError::Mismatch(Box::new(mismatch)));
             }
             warnings.push(format!(
-                "{mismatch}. It counts as failed until it is restarted with that key"
+                "{mismatch}. The node counts as failed until it is restarted with that key"
             ));
         }
         self.check_renewed_tls(old, new)?;
@@ -219,8 +223,8 @@ impl RunningNodes {
         Ok(warnings)
     }
 
-    /// Finds new addresses at which running nodes do not respond. They are refused if the quorum needs them, since no later
-    /// update could correct them.
+    /// Finds new addresses at which running nodes do not respond. The update is rejected if the quorum depends on these
+    /// nodes, because no later update could correct the addresses.
     fn check_addresses(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
         let (before, after) = (entries(old), entries(new));
         let is_reached = |entry: &&Consenter| {
@@ -229,7 +233,7 @@ impl RunningNodes {
                 .is_some_and(|node| !node.unreachable.contains(&address))
         };
         let is_elsewhere = |entry: &&Consenter| !is_reached(entry) && self.of(entry).is_some();
-        // If the existing consenters cannot be reached at their addresses from here, that proves nothing about a new one.
+        // If the existing consenters are unreachable from this host too, an unreachable new address is inconclusive.
         let reaches_existing = before.is_empty() || before.iter().any(|entry| is_reached(&entry));
         if !reaches_existing || before.iter().any(|entry| is_elsewhere(&entry)) {
             return Ok(Vec::new());
@@ -261,7 +265,8 @@ impl RunningNodes {
         Ok(())
     }
 
-    /// Raft and solo configs list no enrolment certificates, but peers verify blocks by them.
+    /// Checks that the channel would accept the nodes' block signatures. Raft and solo configs do not list enrolment
+    /// certificates, but peers use these certificates to verify blocks.
     fn check_signers(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
         if new.orderer().is_bft() {
             return Ok(Vec::new());
@@ -287,12 +292,14 @@ impl RunningNodes {
             if !is_tolerated {
                 return Err(error);
             }
-            warnings.push(format!("{error}. Restart it with a new enrolment certificate"));
+            warnings.push(format!(
+                "{error}. Restart the node with a new enrolment certificate"
+            ));
         }
         Ok(warnings)
     }
 
-    /// The nodes of the entries; for a solo channel, those at its endpoints.
+    /// Returns the running nodes of the consenter entries or, for a solo channel, the nodes at the channel's endpoints.
     fn consenters_of(&self, config: &Bundle) -> Vec<&RunningNode> {
         let entries = entries(config);
         if !entries.is_empty() {
@@ -362,7 +369,8 @@ async fn ask(node: &NodeAccess) -> Option<RunningNode> {
     Some(RunningNode::from_keys(&node.name, keys))
 }
 
-/// The address with the certificate (PEM) that its listener presents, if `authorities` vouch for it.
+/// Returns the address with the certificate (PEM) that its listener presents, if that certificate is valid under
+/// `authorities`.
 async fn presented(address: &str, tls: &ClientTls, authorities: &[Vec<u8>]) -> Option<(String, Bytes)> {
     let shown = dial(&address.parse().ok()?, tls, authorities).await.ok()?;
     shown.verdict.ok()?;

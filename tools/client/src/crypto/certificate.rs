@@ -1,7 +1,7 @@
 //! X.509 certificates in cryptogen's form: subjects, extensions, validity (`docs/spec/tools.md` §1.3).
 //!
-//! Written here because certificate crates cannot express subjects in which an organisation's unit and a node's role
-//! share one multi-valued part.
+//! The encoding is implemented here because certificate crates cannot express subjects in which an organisation's unit
+//! and a node's role share one multi-valued part.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -12,7 +12,7 @@ use super::key::PrivateKey;
 use super::{CryptoError, der};
 
 const MINUTE: Duration = Duration::from_mins(1);
-/// Certificates are valid from earlier on, for machines whose clock is slow.
+/// Certificates are backdated by this much to tolerate slow clocks.
 const BACKDATED: Duration = Duration::from_mins(5);
 const LIFETIME: Duration = Duration::from_hours(3650 * 24);
 
@@ -52,7 +52,7 @@ pub(super) struct Name {
 }
 
 impl Name {
-    /// Adds one part with all `values` of `attribute`; nothing if there are none.
+    /// Adds one part that contains all `values` of `attribute`. Does nothing if there are no values.
     pub(super) fn with(mut self, attribute: Attribute, values: &[&str]) -> Self {
         let encoded: Vec<_> = values
             .iter()
@@ -77,7 +77,7 @@ pub(super) struct Validity {
 }
 
 impl Validity {
-    /// Ten years from five minutes before `now`, rounded to a minute.
+    /// Returns a validity period of ten years that starts five minutes before `now`, rounded to a minute.
     pub(super) fn starting(now: SystemTime) -> Self {
         let since = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let minutes = (since + MINUTE / 2).as_secs() / MINUTE.as_secs();
@@ -89,7 +89,7 @@ impl Validity {
         }
     }
 
-    /// Ends at `end` at the latest.
+    /// Shortens the validity period so that it ends no later than `end`.
     pub(super) fn until(self, end: SystemTime) -> Self {
         Self {
             not_after: self.not_after.min(end),
@@ -208,7 +208,7 @@ fn alternative_names(names: &[String]) -> Result<Vec<u8>, CryptoError> {
         match name.parse().map(|ip: IpAddr| ip.to_canonical()) {
             Ok(IpAddr::V4(ip)) => ips.push(der::element(0x87, &ip.octets())),
             Ok(IpAddr::V6(ip)) => ips.push(der::element(0x87, &ip.octets())),
-            // Clients accept an absolute name in an address, but not in a certificate.
+            // Clients accept a trailing dot in an address, but not in a certificate.
             Err(_) if name.is_ascii() => dns.push(der::element(0x82, name.trim_end_matches('.').as_bytes())),
             Err(_) => return Err(CryptoError::HostName { name: name.clone() }),
         }
@@ -244,7 +244,7 @@ pub(super) fn issue(
 pub(super) struct Subject<'a> {
     pub(super) name: &'a [u8],
     pub(super) public_key_info: &'a [u8],
-    /// With tag and length.
+    /// The encoded extensions, including tag and length.
     pub(super) extensions: &'a [u8],
 }
 

@@ -1,4 +1,4 @@
-//! What an existing organisation demands of its members, so that new ones fit: roles, authorities, names.
+//! The conventions of an existing organisation that new members must follow: roles, CAs and names.
 
 use std::fs;
 use std::io;
@@ -20,19 +20,19 @@ const SHARED: [&str; 5] = [
     "tlsintermediatecerts",
     "config.yaml",
 ];
-/// Names of each machine for itself. A node whose certificate lacks them cannot be reached from its own machine by them.
+/// Loopback names. A node whose certificate lacks them cannot be reached under them from its own machine.
 pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// The rules of an organisation that is there already.
+/// The conventions of an existing organisation.
 pub(super) struct ExistingOrg {
-    /// Organizational units of its roles; none if certificates state no roles.
+    /// The organizational units that identify roles, or `None` if the organisation does not use node OUs.
     roles: Option<FabricNodeOUs>,
-    /// Files that the MSP folders of all members have, relative to them.
+    /// Files shared by the MSP folders of all members, with paths relative to the MSP folder.
     pub(super) msp_files: Vec<(PathBuf, String)>,
 }
 
 impl ExistingOrg {
-    /// Reads the folder `msp` of the organisation; none if it has no authorities.
+    /// Reads the organisation's `msp` folder. Returns `None` if it has no CAs.
     pub(super) fn read(paths: &OrgPaths) -> Result<Option<Self>, CryptoError> {
         let msp = paths.msp();
         if !msp.join(SHARED[0]).is_dir() {
@@ -54,7 +54,7 @@ impl ExistingOrg {
         }))
     }
 
-    /// `org` with the rules of the organisation in place of its own.
+    /// Returns `org` adapted to the conventions of the existing organisation.
     pub(super) fn applied_to(&self, org: &OrgSpec, paths: &OrgPaths) -> OrgSpec {
         let mut org = org.clone();
         org.node_ous = self.roles.is_some();
@@ -68,7 +68,7 @@ impl ExistingOrg {
         org
     }
 
-    /// The organizational unit that states a role: `admin`, `client`, `orderer` or `peer`.
+    /// Returns the organizational unit that identifies `role`: `admin`, `client`, `orderer` or `peer`.
     pub(super) fn unit(&self, role: &str) -> Option<String> {
         let roles = self.roles.as_ref()?;
         let unit = match role {
@@ -101,7 +101,7 @@ fn local_names(paths: &OrgPaths) -> Vec<&'static str> {
     LOCAL_NAMES.into_iter().filter(is_common).collect()
 }
 
-/// `path` itself, or the files in that folder; none if nothing is there.
+/// Returns `path` itself if it is a file, the files in it if it is a folder, or an empty list if it does not exist.
 fn files(path: &Path) -> Result<Vec<PathBuf>, CryptoError> {
     if path.is_file() {
         return Ok(vec![path.to_owned()]);

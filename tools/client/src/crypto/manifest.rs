@@ -18,17 +18,17 @@ pub struct Manifest {
 /// One organisation.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct ManifestOrg {
-    /// Whether it runs orderers.
+    /// Whether this is an orderer organisation or a peer organisation.
     pub kind: OrgKind,
     /// MSP id, and name in a channel's config.
     pub msp_id: String,
-    /// Its domain.
+    /// The organisation's domain.
     pub domain: String,
     /// Common names of its nodes.
     pub nodes: Vec<String>,
 }
 
-/// Why the manifest cannot be read or written.
+/// Error reading or writing the manifest.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
     /// The file cannot be read or written.
@@ -36,11 +36,11 @@ pub enum ManifestError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// The file is not valid.
-    #[error("{} does not parse: {source}", path.display())]
+    #[error("cannot parse {}: {source}", path.display())]
     Parse {
         /// The file.
         path: PathBuf,

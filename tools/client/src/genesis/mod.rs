@@ -10,11 +10,10 @@ mod review;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 use configtx::duration::GoDuration;
 use configtx::genesis::{
@@ -27,6 +26,7 @@ use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::common::{Block, ConfigGroup, Policy};
 use protos::wire::orderer::BatchSize;
+use sdk::atomic_file::AtomicFile;
 
 pub(crate) use consensus::bft_options;
 pub use consensus::{BftConsenterSpec, ConsensusKind, ConsensusSpec, ConsenterSpec};
@@ -51,9 +51,9 @@ pub struct ReadProfile {
 pub struct GenesisSpec {
     /// Name of the channel.
     pub channel: ChannelId,
-    /// Organisations that run orderers; at least one.
+    /// The orderer organisations. At least one is required.
     pub orderer_orgs: Vec<GenesisOrg>,
-    /// Organisations that use the channel. An organisation may be in both lists.
+    /// The application organisations. An organisation may be in both lists.
     pub application_orgs: Vec<GenesisOrg>,
     /// The consensus type.
     pub consensus: ConsensusSpec,
@@ -64,17 +64,17 @@ pub struct GenesisSpec {
 /// An organisation of a channel.
 #[derive(Clone, Debug)]
 pub struct GenesisOrg {
-    /// Its name in the config, usually the MSP id.
+    /// Name in the config, usually the MSP id.
     pub name: String,
-    /// Its MSP id.
+    /// The MSP id.
     pub msp_id: String,
-    /// Its verifying MSP folder.
+    /// The MSP folder used for verification.
     pub msp_folder: PathBuf,
     /// Addresses of its orderers for clients. Orderer organisations need at least one.
     pub endpoints: Vec<Address>,
 }
 
-/// Limits of a block, which is cut when the first one is reached. 0 means the default.
+/// Limits of a block. A block is cut as soon as any limit is reached. A value of 0 selects the default.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BatchSpec {
     /// Maximum number of envelopes (500).
@@ -87,7 +87,7 @@ pub struct BatchSpec {
     pub timeout: Duration,
 }
 
-/// Why a genesis block cannot be created.
+/// Error creating a genesis block.
 #[derive(Debug, thiserror::Error)]
 pub enum GenesisSpecError {
     /// An organisation's MSP folder is invalid.
@@ -95,7 +95,7 @@ pub enum GenesisSpecError {
     Msp {
         /// MSP id of the organisation.
         msp_id: String,
-        /// What is wrong.
+        /// The error reading the folder.
         source: MspFolderError,
     },
     /// A consenter's certificate cannot be read.
@@ -103,17 +103,17 @@ pub enum GenesisSpecError {
     Consenter {
         /// Address of the consenter.
         address: Address,
-        /// Which file.
+        /// The certificate file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Orderers refuse such a consenter of a BFT channel.
-    #[error("consenter {address} has an Ed25519 certificate, which BFT does not take: {}", path.display())]
+    /// A BFT consenter has an Ed25519 certificate, which orderers reject.
+    #[error("consenter {address} has an Ed25519 certificate, which BFT does not accept: {}", path.display())]
     Ed25519Consenter {
         /// Address of the consenter.
         address: Address,
-        /// Its enrolment certificate.
+        /// Path of the enrolment certificate.
         path: PathBuf,
     },
     /// The description is inconsistent.
@@ -124,7 +124,7 @@ pub enum GenesisSpecError {
     Write {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -141,7 +141,7 @@ impl GenesisSpec {
         Self::of_tree_with(ConsensusKind::Etcdraft, channel, root, tree, address_of)
     }
 
-    /// The same with another consensus type.
+    /// Like [`of_tree`](Self::of_tree), with a different consensus type.
     pub fn of_tree_with<E>(
         consensus: ConsensusKind,
         channel: ChannelId,
@@ -178,7 +178,7 @@ impl GenesisSpec {
         })
     }
 
-    /// Reads all files it names.
+    /// Reads all referenced files and returns the profile.
     pub fn profile(&self) -> Result<ReadProfile, GenesisSpecError> {
         let mut warnings = Vec::new();
         let profile = Profile {
@@ -229,27 +229,7 @@ fn write_in_one_step(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
         fs::DirBuilder::new().recursive(true).mode(0o750).create(folder)?;
     }
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".part");
-    let part = path.with_file_name(name);
-    let written = write_new(&part, content).and_then(|()| fs::rename(&part, path));
-    if written.is_err() {
-        // Best effort: the error that led here is the one to report.
-        let _ = fs::remove_file(&part);
-    }
-    written
-}
-
-fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut options = fs::OpenOptions::new();
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o640)
-        .open(path)?;
-    file.write_all(content)?;
-    file.sync_all()
+    AtomicFile::create_output(path, ".part", 0o640)?.write(content)
 }
 
 impl BatchSpec {
@@ -279,8 +259,8 @@ fn read_org(
         msp_id: org.msp_id.clone(),
         source,
     })?;
-    let said = folder.warnings.iter();
-    warnings.extend(said.map(|warning| format!("organisation {}: {warning}", org.name)));
+    let folder_warnings = folder.warnings.iter();
+    warnings.extend(folder_warnings.map(|warning| format!("organisation {}: {warning}", org.name)));
     Ok(Organization {
         name: org.name.clone(),
         msp: folder.to_wire(),
@@ -290,8 +270,8 @@ fn read_org(
     })
 }
 
-/// The group of an organisation as genesis blocks hold it: its MSP, the usual policies, and with
-/// [`Part::Orderer`] its endpoints. `warnings` gets what an operator should know of the MSP folder.
+/// Returns an organisation's group as it appears in genesis blocks: its MSP, the default policies, and with
+/// [`Part::Orderer`] its endpoints. Warnings about the MSP folder are appended to `warnings`.
 pub fn organisation_group(
     part: Part,
     org: &GenesisOrg,
@@ -304,7 +284,7 @@ pub fn organisation_group(
     Ok(group(&read_org(org, policies, warnings)?)?)
 }
 
-/// Policies of an organisation by its MSP id, and whether its certificates state roles.
+/// Builds an organisation's policies from its MSP id and a flag that indicates whether it uses node OUs.
 type PoliciesOf = fn(&str, bool) -> Policies;
 type GroupOf = fn(&Organization) -> Result<ConfigGroup, GenesisError>;
 
@@ -321,7 +301,7 @@ fn named<const N: usize>(policies: [(&str, Policy); N]) -> Policies {
     policies.map(|(name, policy)| (name.to_owned(), policy)).into()
 }
 
-/// Anybody's readers and writers, most administrators.
+/// Returns the default policies: any reader, any writer, and a majority of the administrators.
 fn standard_policies() -> Policies {
     named([
         ("Readers", implicit(Rule::Any, "Readers")),
@@ -344,7 +324,7 @@ fn orderer_org_policies(msp_id: &str, _: bool) -> Policies {
     ])
 }
 
-/// Without node OUs nobody is a client or a peer, only a member.
+/// Without node OUs there are no client or peer roles, only members.
 fn application_org_policies(msp_id: &str, node_ous: bool) -> Policies {
     let (readers, writers, endorsers): (&[_], &[_], &[_]) = if node_ous {
         (

@@ -1,7 +1,7 @@
-//! What an operator should hear about a block that was asked for and that can be made.
+//! Warnings about a genesis block that can be created but is probably wrong.
 //!
-//! A genesis block is made of whatever was given as long as its format can express it, because scripts rely on
-//! that (`docs/spec/tools.md` §6). Mistakes that only show when a node should join are told here.
+//! A genesis block is created from any input that its format can express, because scripts rely on that
+//! (`docs/spec/tools.md` §6). This module reports mistakes that would otherwise appear only when a node joins.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -23,14 +23,14 @@ use protos::wire::orderer::smartbft;
 use crate::connection::Address;
 use crate::consenters::{NEW_VIEW_ADVICE, check_host, oversized_new_view};
 
-/// Capabilities that peers know.
+/// Capabilities that peers support.
 const APPLICATION_CAPABILITIES: [&str; 6] = ["V1_1", "V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"];
 
-/// Everything that looks wrong with `profile` and the `block` of `channel` that was made of it, a line each.
+/// Returns one warning line for each likely mistake in `profile` and in the `block` created from it for `channel`.
 pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
     let mut review = Review::default();
     if let Err(error) = ChannelId::parse(channel) {
-        review.say("channel id", error);
+        review.add_warning("channel id", error);
     }
     let channel_capabilities = ChannelCapabilities::new(&wire_capabilities(&profile.capabilities));
     review.capabilities(profile, &channel_capabilities);
@@ -42,24 +42,24 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
         review.organizations(&parent, organizations, channel_capabilities.msp_level());
     }
     if profile.consortiums.is_some() {
-        let past = "it makes this the block of a system channel, which orderers since v3 do not have";
-        review.say("/Channel/Consortiums", past);
+        let past = "this section makes it a system channel block, which orderers since v3 do not support";
+        review.add_warning("/Channel/Consortiums", past);
     }
     match check_join_block(block) {
         Ok(config) => {
             review.consenter_entries(&config);
             review.solo_endpoints(&config);
             for (policy, msp_id) in config.policies().unknown_msp_ids() {
-                review.say(
+                review.add_warning(
                     policy,
-                    format!("it names {msp_id}, and no organisation has this MSP id"),
+                    format!("the policy references {msp_id}, but no organisation has this MSP id"),
                 );
             }
             for unreadable in unreadable::all(&config) {
-                review.say("peers and other orderers cannot read this block", unreadable);
+                review.add_warning("peers and other orderers cannot read this block", unreadable);
             }
         }
-        Err(error) => review.say("no orderer can join the channel with this block", error),
+        Err(error) => review.add_warning("no orderer can join the channel with this block", error),
     }
     review.warnings
 }
@@ -84,7 +84,7 @@ struct Review {
 }
 
 impl Review {
-    fn say(&mut self, about: &str, what: impl std::fmt::Display) {
+    fn add_warning(&mut self, about: &str, what: impl std::fmt::Display) {
         self.warnings.push(format!("{about}: {what}"));
     }
 
@@ -108,7 +108,7 @@ impl Review {
             .iter()
             .flat_map(|(about, names)| names.iter().map(move |name| (about, name)))
         {
-            self.say(about, format!("{name} is not a capability of this level"));
+            self.add_warning(about, format!("{name} is not a known capability at this level"));
         }
     }
 
@@ -155,7 +155,7 @@ impl Review {
         self.port(&about, i64::from(port));
         for (what, content) in certificates {
             if let Err(error) = Certificate::from_pem(content) {
-                self.say(&about, format!("its {what} is not valid: {error}"));
+                self.add_warning(&about, format!("its {what} is not valid: {error}"));
             }
         }
     }
@@ -163,9 +163,10 @@ impl Review {
     fn bft_identity(&mut self, member: &Consenter) {
         if Certificate::from_pem(&member.identity).is_ok_and(|certificate| certificate.uses_ed25519()) {
             let about = format!("consenter {}", host_port(&member.host, member.port));
-            let what = "no orderer can join a BFT channel with its Ed25519 identity; make another: ordain crypto --key p256, \
-                        or without PublicKeyAlgorithm: ed25519 in crypto-config.yaml";
-            self.say(&about, what);
+            let what = "an orderer with an Ed25519 identity cannot join a BFT channel; generate a new identity with \
+                 ordain crypto --key p256, or remove PublicKeyAlgorithm: ed25519 from crypto-config.yaml and \
+                 regenerate it";
+            self.add_warning(&about, what);
         }
     }
 
@@ -177,27 +178,26 @@ impl Review {
                 Problem::ServerTls(TlsCertificateError::Certificate(_))
                 | Problem::ClientTls(TlsCertificateError::Certificate(_))
                 | Problem::Identity(IdentityError::Certificate { .. }) => {}
-                Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.say(
+                Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.add_warning(
                     &format!("no orderer can join the channel with this block: {about}"),
                     format!(
-                        "{error}. The certificate of its TLS authority should be in the folder tlscacerts of the \
-                         organisation's MSP"
+                        "{error}. Add the TLS CA certificate to the tlscacerts folder of the organisation's MSP"
                     ),
                 ),
-                problem => self.say(&about, problem),
+                problem => self.add_warning(&about, problem),
             }
         }
         let mut addresses = BTreeSet::new();
         for entry in consenters::entries(config) {
             let address = consenters::address(&entry);
             if !addresses.insert(address.clone()) {
-                self.say("consenters", format!("more than one has the address {address}"));
+                self.add_warning("consenters", format!("duplicate address {address}"));
             }
             self.warnings
                 .extend(check_host(&entry).err().map(|error| error.to_string()));
         }
         if let Some(what) = oversized_new_view(config) {
-            self.say("/Channel/Orderer/BatchSize", format!("{what}; {NEW_VIEW_ADVICE}"));
+            self.add_warning("/Channel/Orderer/BatchSize", format!("{what}; {NEW_VIEW_ADVICE}"));
         }
     }
 
@@ -209,25 +209,25 @@ impl Review {
             .collect();
         if orderer.consensus_type.kind == SOLO && endpoints.len() > 1 {
             let what = format!(
-                "a solo channel has one node, but {} endpoints are listed. Each node that joins orders a chain of its own; \
-                 for several nodes use OrdererType etcdraft or BFT",
+                "a solo channel has one node, but {} endpoints are listed. Each node that joins orders a \
+                 separate chain; for several nodes use OrdererType etcdraft or BFT",
                 endpoints.len()
             );
-            self.say("/Channel/Orderer", what);
+            self.add_warning("/Channel/Orderer", what);
         }
     }
 
     fn consenter_ids(&mut self, mut ids: Vec<u32>) {
         ids.sort_unstable();
         if ids.first() == Some(&0) {
-            self.say(
+            self.add_warning(
                 "consenters",
-                "a consenter without ID, or with ID 0, cannot take part",
+                "a consenter with a missing or zero ID cannot participate",
             );
         }
         let twice = ids.windows(2).find(|pair| pair[0] == pair[1]);
         if let Some(id) = twice.and_then(|pair| pair.first()) {
-            self.say("consenters", format!("ID {id} belongs to more than one"));
+            self.add_warning("consenters", format!("duplicate consenter ID {id}"));
         }
     }
 
@@ -238,11 +238,12 @@ impl Review {
             .collect();
         if !missing.is_empty() {
             let missing = missing.join(", ");
-            let all_or_none = "options given in part are not completed, and no orderer can join without";
-            self.say("SmartBFT", format!("{all_or_none} {missing}"));
+            let all_or_none =
+                "defaults are not applied when only some options are set, and no orderer can join without";
+            self.add_warning("SmartBFT", format!("{all_or_none} {missing}"));
         }
         if !(0..=2).contains(&options.leader_rotation) {
-            self.say("SmartBFT", "LeaderRotation is 0, 1 (off) or 2 (on)");
+            self.add_warning("SmartBFT", "LeaderRotation must be 0, 1 (off) or 2 (on)");
         }
     }
 
@@ -253,13 +254,13 @@ impl Review {
                 .iter()
                 .any(|earlier| earlier.name == org.name)
             {
-                self.say(
+                self.add_warning(
                     &about,
-                    "there is more than one organisation of this name, and only the last counts",
+                    "duplicate organisation name; only the last definition is used",
                 );
             }
             if let Err(error) = MspManager::check_definition(&org.msp, level) {
-                self.say(&format!("{about}/MSP"), error);
+                self.add_warning(&format!("{about}/MSP"), error);
             }
             for endpoint in &org.endpoints {
                 self.address(&format!("{about}/Endpoints"), endpoint);
@@ -274,7 +275,7 @@ impl Review {
 
     fn address(&mut self, about: &str, address: &str) {
         if address.contains("://") || address.parse::<Address>().is_err() {
-            self.say(about, format!("{address:?} should be HOST:PORT"));
+            self.add_warning(about, format!("{address:?} should be HOST:PORT"));
         }
     }
 
@@ -282,20 +283,20 @@ impl Review {
         let is_ip = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         if !is_ip && host.contains([':', '/']) {
             let what = format!(
-                "nobody can reach {host:?}; write the name or IP address alone, without scheme and port"
+                "{host:?} is not a valid host; specify only the host name or IP address, without a scheme or port"
             );
-            self.say(about, what);
+            self.add_warning(about, what);
         }
     }
 
     fn port(&mut self, about: &str, port: i64) {
         if !(1..=i64::from(u16::MAX)).contains(&port) {
-            self.say(about, format!("{port} is not a valid port"));
+            self.add_warning(about, format!("{port} is not a valid port"));
         }
     }
 }
 
-/// The options without which no BFT channel works, and whether they are missing.
+/// Returns the options that every BFT channel requires, and whether each is missing.
 fn required_bft_options(options: &smartbft::Options) -> [(&'static str, bool); 11] {
     [
         (

@@ -1,20 +1,26 @@
 //! Follows each channel of a run and searches its blocks for the sent envelopes.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use protos::{BlockNumber, SealedBlock};
+use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts};
+use sdk::deliver::{DeliverError, DeliverService, Position, Seek};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::source::{Orderers, Source, SourceError};
 use super::tally::Tally;
 use super::{LoadError, LoadSpec};
 use crate::verify::{ChainVerifier, VerifyError};
 
 /// Interval between checks for missing envelopes.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long to retry if there is no other orderer to continue with, or if no orderer orders the channel.
+const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long to wait for the heights of the other orderers after the first response.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Statistics of one chain, or of all.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,67 +33,106 @@ pub(super) struct ChainStats {
 
 pub(super) struct FollowReport {
     pub(super) seen: ChainStats,
-    /// Whether everything was read up to the newest block at the time of the last answer.
+    /// Whether all blocks were read, up to the newest one at the time of the last response.
     pub(super) whole: bool,
     pub(super) failures: Vec<String>,
 }
 
-/// Where to start in a channel.
+/// The position in a channel at which following starts.
 pub(super) struct Start {
-    orderers: Orderers,
-    first: BlockNumber,
+    orderers: BlockSource,
+    blocks: FailoverStream,
     verifier: Option<ChainVerifier>,
 }
 
-/// The start in each channel, before any block of the run. With a verifier the first channel starts at the verifier's
-/// position.
+/// Returns the starting position of each channel, which precedes all blocks of the run. If a verifier is provided, the
+/// first channel starts at the verifier's position.
 pub(super) async fn starts(
     spec: &LoadSpec,
     mut verifier: Option<ChainVerifier>,
 ) -> Result<Vec<Start>, LoadError> {
+    let (targets, retry) = match spec.targets.split_first() {
+        None => return Err(LoadError::Empty),
+        Some((_, others)) if spec.fail_over && !others.is_empty() => (&spec.targets[..], spec.patience),
+        Some((first, _)) => (std::slice::from_ref(first), RETRY_TIMEOUT),
+    };
+    let timeouts = Timeouts {
+        block: Duration::MAX,
+        retry,
+    };
     let mut starts = Vec::new();
     for signer in spec.channels() {
-        let orderers = Orderers::new(spec, signer);
+        let orderers = BlockSource::new(targets, signer.clone(), DeliverService::Orderer);
         let verifier = verifier.take();
-        // Always requested, so that a missing channel or an unreachable node is reported at once.
-        let newest = orderers.newest().await?;
+        // Always requested, so that a missing channel or an unreachable node is reported immediately.
+        let newest = newest(&orderers).await?;
+        let first = verifier.as_ref().map_or(newest.next(), ChainVerifier::next);
         starts.push(Start {
+            blocks: orderers.stream(Seek::follow(Position::Number(first)), timeouts),
             orderers,
-            first: verifier.as_ref().map_or(newest.next(), ChainVerifier::next),
             verifier,
         });
     }
     Ok(starts)
 }
 
-/// One for each channel.
+/// Returns the number of the newest block on the orderers that are ordering the channel. Waits if a leader election is
+/// in progress.
+async fn newest(orderers: &BlockSource) -> Result<BlockNumber, LoadError> {
+    let began = Instant::now();
+    loop {
+        let error = match orderers.best_tip(RETRY_TIMEOUT, STRAGGLER_TIMEOUT).await {
+            Ok((tip, _)) if tip.is_fresh => return Ok(BlockNumber(tip.height.saturating_sub(1))),
+            Ok(_) => Some(DeliverError::Refused { status: 503 }.into()),
+            Err(errors) => errors.into_iter().map(|(_, error)| error).max_by_key(is_awaited),
+        };
+        match error.ok_or(LoadError::Empty)? {
+            error if is_awaited(&error) && began.elapsed() < RETRY_TIMEOUT => {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            ReadError::Connect(error) => return Err(error.into()),
+            ReadError::Deliver(source) => {
+                let channel = orderers.channel().to_string();
+                return Err(LoadError::Deliver { channel, source });
+            }
+        }
+    }
+}
+
+/// Whether to retry after this error. Connection errors are not retried, so that an unreachable orderer is reported
+/// immediately.
+fn is_awaited(error: &ReadError) -> bool {
+    error.is_transient() && !matches!(error, ReadError::Connect(_))
+}
+
+/// One follower per channel.
 pub(super) struct Followers(Vec<Follower>);
 
 impl Followers {
-    pub(super) fn start(starts: Vec<Start>, tally: &Arc<Tally>, patience: Duration) -> Self {
-        let start = |(channel, start_at)| Follower::start(start_at, channel, tally.clone(), patience);
+    pub(super) fn start(starts: Vec<Start>, tally: &Arc<Tally>) -> Self {
+        let start = |(channel, start_at)| Follower::start(start_at, channel, tally.clone());
         Self(starts.into_iter().enumerate().map(start).collect())
     }
 
-    /// Waits until the first channel was read up to `tip`. False if no block comes within `patience`.
-    pub(super) async fn reach(&mut self, tip: BlockNumber, patience: Duration) -> bool {
+    /// Waits until the first channel has been read up to `tip`. Returns false if no block arrives within `timeout`.
+    pub(super) async fn reach(&mut self, tip: BlockNumber, timeout: Duration) -> bool {
         let Some(first) = self.0.first_mut() else {
             return false;
         };
         matches!(
-            first.wait(patience, move |_, seen| reached(seen, tip)).await,
+            first.wait(timeout, move |_, seen| reached(seen, tip)).await,
             WaitOutcome::Done
         )
     }
 
     /// Follows each channel to its end.
-    pub(super) async fn finish(self, patience: Duration) -> FollowReport {
+    pub(super) async fn finish(self, timeout: Duration) -> FollowReport {
         let mut all = FollowReport {
             seen: ChainStats::default(),
             whole: true,
             failures: Vec::new(),
         };
-        for one in join_all(self.0.into_iter().map(|follower| follower.finish(patience))).await {
+        for one in join_all(self.0.into_iter().map(|follower| follower.finish(timeout))).await {
             all.seen.blocks += one.seen.blocks;
             all.seen.foreign += one.seen.foreign;
             all.whole &= one.whole;
@@ -98,7 +143,7 @@ impl Followers {
 }
 
 struct Follower {
-    orderers: Orderers,
+    orderers: BlockSource,
     channel: usize,
     tally: Arc<Tally>,
     latest: watch::Receiver<ChainStats>,
@@ -107,9 +152,9 @@ struct Follower {
 
 #[derive(Debug, thiserror::Error)]
 enum FollowError {
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    #[error("block {number} does not verify: {source}")]
+    #[error("{}", .0.iter().map(|(_, error)| error.to_string()).collect::<Vec<_>>().join("; "))]
+    Read(ReadErrors),
+    #[error("block {number} failed verification: {source}")]
     Verify {
         number: BlockNumber,
         source: VerifyError,
@@ -117,13 +162,12 @@ enum FollowError {
 }
 
 impl Follower {
-    fn start(start_at: Start, channel: usize, tally: Arc<Tally>, patience: Duration) -> Self {
+    fn start(start_at: Start, channel: usize, tally: Arc<Tally>) -> Self {
         let Start {
             orderers,
-            first,
+            blocks,
             verifier,
         } = start_at;
-        let source = Source::new(orderers.clone(), first, patience);
         let (updates, latest) = watch::channel(ChainStats::default());
         let notes = Notes {
             channel,
@@ -135,16 +179,16 @@ impl Follower {
             channel,
             tally,
             latest,
-            task: tokio::spawn(follow(source, verifier, notes)),
+            task: tokio::spawn(follow(blocks, verifier, notes)),
         }
     }
 
-    /// Waits for missing envelopes while blocks keep coming, then reads up to the newest block of that moment, since
-    /// an envelope may be repeated after its first copy.
-    async fn finish(mut self, patience: Duration) -> FollowReport {
-        let failure = self.read_to_end(patience).await;
+    /// Waits for missing envelopes while blocks keep arriving, then reads up to the current newest block, because a
+    /// duplicate may follow an envelope's first copy.
+    async fn finish(mut self, timeout: Duration) -> FollowReport {
+        let failure = self.read_to_end(timeout).await;
         self.task.abort();
-        let channel = self.orderers.signer.channel();
+        let channel = self.orderers.channel();
         FollowReport {
             seen: *self.latest.borrow(),
             whole: failure.is_none(),
@@ -156,33 +200,33 @@ impl Follower {
     }
 
     /// Returns the error, if there was one.
-    async fn read_to_end(&mut self, patience: Duration) -> Option<String> {
+    async fn read_to_end(&mut self, timeout: Duration) -> Option<String> {
         let channel = self.channel;
         let complete = move |tally: &Tally, _: &ChainStats| tally.is_complete(channel);
-        if let WaitOutcome::Ended(error) = self.wait(patience, complete).await {
+        if let WaitOutcome::Ended(error) = self.wait(timeout, complete).await {
             return Some(error);
         }
-        let tip = match tokio::time::timeout(patience, self.orderers.newest()).await {
+        let tip = match tokio::time::timeout(timeout, newest(&self.orderers)).await {
             Ok(Ok(tip)) => tip,
             Ok(Err(error)) => return Some(error.to_string()),
-            Err(_) => return Some(format!("no newest block within {patience:?}")),
+            Err(_) => return Some(format!("timed out after {timeout:?} fetching the newest block")),
         };
-        match self.wait(patience, move |_, seen| reached(seen, tip)).await {
+        match self.wait(timeout, move |_, seen| reached(seen, tip)).await {
             WaitOutcome::Done => None,
-            WaitOutcome::Idle => Some(format!("no further block within {patience:?}")),
+            WaitOutcome::Idle => Some(format!("timed out after {timeout:?} waiting for the next block")),
             WaitOutcome::Ended(error) => Some(error),
         }
     }
 
-    /// Waits until `done`, until no block has come for `patience`, or until the stream ends.
-    async fn wait(&mut self, patience: Duration, done: impl Fn(&Tally, &ChainStats) -> bool) -> WaitOutcome {
+    /// Waits until `done`, until no block has arrived for `timeout`, or until the stream ends.
+    async fn wait(&mut self, timeout: Duration, done: impl Fn(&Tally, &ChainStats) -> bool) -> WaitOutcome {
         let mut idle = Duration::ZERO;
         loop {
             let seen = *self.latest.borrow_and_update();
             if done(&self.tally, &seen) {
                 return WaitOutcome::Done;
             }
-            if idle >= patience {
+            if idle >= timeout {
                 return WaitOutcome::Idle;
             }
             tokio::select! {
@@ -207,7 +251,8 @@ enum WaitOutcome {
     Ended(String),
 }
 
-/// True without reading if following began after `tip`.
+/// Whether the chain has been read up to `tip`. Also true if no block has been read, because following then began after
+/// `tip`.
 fn reached(seen: &ChainStats, tip: BlockNumber) -> bool {
     seen.newest.is_none_or(|newest| newest >= tip)
 }
@@ -219,11 +264,15 @@ struct Notes {
     updates: watch::Sender<ChainStats>,
 }
 
-async fn follow(mut source: Source, mut verifier: Option<ChainVerifier>, notes: Notes) -> FollowError {
+async fn follow(
+    mut blocks: FailoverStream,
+    mut verifier: Option<ChainVerifier>,
+    notes: Notes,
+) -> FollowError {
     loop {
-        let block = match source.next().await {
+        let block = match blocks.next().await {
             Ok(block) => block,
-            Err(error) => return error.into(),
+            Err(errors) => return FollowError::Read(errors),
         };
         if let Err(source) = verifier
             .as_mut()

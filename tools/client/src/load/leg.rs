@@ -1,4 +1,4 @@
-//! One broadcast stream to one orderer: a part of a [stream](super::send) that may change orderers.
+//! A broadcast stream to one orderer. A [stream](super::send) consists of several of these if it fails over.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -9,15 +9,15 @@ use super::send::Work;
 use super::tally::Tally;
 use crate::broadcast::{BroadcastAnswers, BroadcastError, BroadcastSender, StreamEnded};
 
-/// Interval between checks for overdue answers.
+/// Interval between checks for overdue responses.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Why not everything was acknowledged.
+/// The reason that some envelopes were not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LegError {
     #[error(transparent)]
     Broadcast(#[from] BroadcastError),
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Silence(Duration),
 }
 
@@ -27,32 +27,33 @@ impl LegError {
         matches!(self, Self::Broadcast(error) if error.is_passing())
     }
 
-    /// Whether the first unanswered envelope may be in a block.
+    /// Whether the first in-flight envelope may be in a block.
     pub(super) fn is_outcome_unknown(&self) -> bool {
         !matches!(self, Self::Broadcast(error) if !error.is_outcome_unknown())
     }
 }
 
-/// Positions are indexes into the stream's envelopes; this part starts at `begin`.
+/// The part of a stream that uses one orderer. Positions are indexes into the stream's envelopes, and this part starts
+/// at `begin`.
 pub(super) struct Leg<'a> {
     work: &'a Work,
     begin: usize,
     /// Envelopes per second of the whole run.
     rate: Option<u32>,
-    patience: Duration,
+    timeout: Duration,
     sent: AtomicUsize,
     answered: AtomicUsize,
-    /// Time of the newest answer, in the tally's clock.
+    /// Time of the latest response, on the tally's clock.
     last_answer: AtomicU64,
 }
 
 impl<'a> Leg<'a> {
-    pub(super) fn new(work: &'a Work, begin: usize, rate: Option<u32>, patience: Duration) -> Self {
+    pub(super) fn new(work: &'a Work, begin: usize, rate: Option<u32>, timeout: Duration) -> Self {
         Self {
             work,
             begin,
             rate,
-            patience,
+            timeout,
             sent: AtomicUsize::new(0),
             answered: AtomicUsize::new(0),
             last_answer: AtomicU64::new(work.tally.now()),
@@ -76,14 +77,14 @@ impl<'a> Leg<'a> {
             .collect()
     }
 
-    /// Sends everything from `begin` on, and waits for the answers.
+    /// Sends all envelopes starting at `begin`, and waits for the responses.
     pub(super) async fn run(
         &self,
         sender: BroadcastSender,
         answers: BroadcastAnswers,
     ) -> Result<(), LegError> {
         let receiving = async {
-            // If sending ends first, dropping the answers ends the other branch.
+            // If sending finishes first, dropping the response stream stops the other branch.
             tokio::select! {
                 outcome = self.receive(answers) => outcome,
                 silence = self.watch() => Err(silence),
@@ -115,7 +116,7 @@ impl<'a> Leg<'a> {
             wait_until(&self.work.tally, due).await;
         }
         let slot = sender.ready().await?;
-        // Before sending: the block may arrive before this task runs again.
+        // Record the time before sending: the block may arrive before this task runs again.
         let tally = &self.work.tally;
         tally.sent(index, due.unwrap_or_else(|| tally.now()));
         slot.send(tally.envelope(index))
@@ -132,19 +133,19 @@ impl<'a> Leg<'a> {
         Ok(())
     }
 
-    /// Returns when an envelope is overdue and no other answer has come meanwhile.
+    /// Returns when an envelope is overdue and no other response has arrived in the meantime.
     async fn watch(&self) -> LegError {
         let tally = &self.work.tally;
         loop {
-            tokio::time::sleep(POLL_INTERVAL.min(self.patience)).await;
+            tokio::time::sleep(POLL_INTERVAL.min(self.timeout)).await;
             let oldest = self.work.at(self.begin + self.answered());
             let last_answer = self.last_answer.load(Ordering::Acquire);
             let quiet = Duration::from_nanos(tally.now().saturating_sub(last_answer));
             let waited = oldest
                 .and_then(|index| tally.age(index))
                 .map(|age| age.min(quiet));
-            if waited.is_some_and(|waited| waited >= self.patience) {
-                return LegError::Silence(self.patience);
+            if waited.is_some_and(|waited| waited >= self.timeout) {
+                return LegError::Silence(self.timeout);
             }
         }
     }
@@ -169,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn envelopes_are_due_evenly() {
+    fn envelopes_are_scheduled_evenly() {
         assert_eq!(
             (due(0, 5000), due(1, 5000), due(5000, 5000)),
             (0, 200_000, 1_000_000_000)

@@ -11,14 +11,14 @@ pub struct Progress {
     pub signed: AtomicU64,
     /// Acknowledged envelopes.
     pub acknowledged: AtomicU64,
-    /// Distinct envelopes found in blocks. For a chain that is read: blocks.
+    /// Number of distinct envelopes found in blocks, or the number of blocks when reading a chain.
     pub delivered: AtomicU64,
     stopped: watch::Sender<bool>,
 }
 
 impl Progress {
-    /// Ends the run early: nothing more is signed or sent, the run waits for envelopes in flight, and the report has
-    /// the result so far.
+    /// Stops the run early: nothing more is signed or sent, the run waits for in-flight envelopes, and the report
+    /// covers the results so far.
     pub fn stop(&self) {
         self.stopped.send_replace(true);
     }

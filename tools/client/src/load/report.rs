@@ -27,17 +27,17 @@ pub struct LoadReport {
     pub acknowledge: &'static str,
     /// Key types of the signers, such as `Ed25519`.
     pub key: String,
-    /// Requested envelopes per second; none for as many as possible.
+    /// Requested envelopes per second, or `None` for an unlimited rate.
     pub rate: Option<u32>,
     /// Envelopes to send.
     pub envelopes: usize,
     /// Data bytes of each envelope.
     pub payload_bytes: usize,
-    /// Number of broadcast streams; with `one_by_one`, of connections.
+    /// Number of broadcast streams, or the number of connections if `one_by_one` is set.
     pub streams: usize,
     /// Whether each envelope had its own stream.
     pub one_by_one: bool,
-    /// Maximum number of unanswered envelopes on a stream.
+    /// Maximum number of in-flight envelopes per stream.
     pub in_flight_max: usize,
     /// Number of envelopes sent.
     pub sent: u64,
@@ -67,15 +67,16 @@ pub struct LoadReport {
     pub seconds: f64,
     /// Delivered envelopes per second.
     pub throughput: f64,
-    /// Processor time of the node from the first envelope to the end; none if its process is unknown.
+    /// CPU time of the node from the first envelope to the end; `None` if its process is unknown.
     pub node_cpu_seconds: Option<f64>,
-    /// The same for each delivered envelope, in microseconds.
+    /// CPU time of the node per delivered envelope, in microseconds.
     pub node_cpu_us_each: Option<f64>,
-    /// Time from sending an envelope to its block. With a rate it counts from when the envelope was due.
+    /// Time from sending an envelope to its block. If a rate is set, the time is measured from the envelope's scheduled
+    /// send time.
     pub delivery: Latency,
-    /// Time from the same moment to the acknowledgement.
+    /// Time from sending an envelope to its acknowledgement, measured from the same starting point as `delivery`.
     pub acknowledgement: Latency,
-    /// Why streams changed their orderer.
+    /// The reasons that streams failed over to another orderer.
     pub losses: Vec<String>,
     /// Errors.
     pub failures: Vec<String>,
@@ -134,7 +135,7 @@ pub(super) struct Run {
     pub(super) followed: FollowReport,
 }
 
-pub(super) fn judge(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
+pub(super) fn build_report(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
     let Run {
         node_cpu,
         signing_time,
@@ -192,12 +193,12 @@ pub(super) fn judge(spec: &LoadSpec, tally: &Tally, run: Run) -> LoadReport {
             .map(|time| micros_each(time, delivered)),
         delivery: Latency::of(fates.iter().filter_map(|fate| fate.delivered)),
         acknowledgement: Latency::of(fates.iter().filter_map(|fate| fate.acknowledged)),
-        losses: losses.iter().map(|loss| told(spec, loss)).collect(),
+        losses: losses.iter().map(|loss| describe_loss(spec, loss)).collect(),
         failures,
     }
 }
 
-fn told(spec: &LoadSpec, loss: &Loss) -> String {
+fn describe_loss(spec: &LoadSpec, loss: &Loss) -> String {
     let address = spec
         .targets
         .get(loss.target)
@@ -205,7 +206,7 @@ fn told(spec: &LoadSpec, loss: &Loss) -> String {
     format!("{}: {}", address.unwrap_or_default(), loss.reason)
 }
 
-/// Each key type once.
+/// Returns the distinct key types of the signers.
 fn keys(spec: &LoadSpec) -> String {
     let mut names: Vec<_> = spec.signers.iter().map(EnvelopeSigner::key_name).collect();
     names.sort_unstable();
@@ -244,7 +245,7 @@ impl LoadReport {
             },
         )?;
         let streams = if self.one_by_one {
-            format!("a stream for each envelope, {} connections", self.streams)
+            format!("one stream per envelope, {} connections", self.streams)
         } else {
             format!("{} streams", self.streams)
         };
@@ -257,7 +258,7 @@ impl LoadReport {
 }
 
 impl fmt::Display for LoadReport {
-    /// Text for people.
+    /// Formats the report as human-readable text.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.headline(f)?;
         writeln!(
@@ -268,10 +269,10 @@ impl fmt::Display for LoadReport {
         if let Some((all, each)) = self.node_cpu_seconds.zip(self.node_cpu_us_each) {
             writeln!(
                 f,
-                "node            {each:.1} us of processor time an envelope ({all:.2} s)"
+                "node            {each:.1} us of CPU time per envelope ({all:.2} s)"
             )?;
         }
-        let since = self.rate.map_or("", |_| " after it was due");
+        let since = self.rate.map_or("", |_| " from the scheduled send time");
         for (name, latency) in [
             ("delivered", self.delivery),
             ("acknowledged", self.acknowledgement),

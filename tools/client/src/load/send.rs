@@ -1,8 +1,8 @@
 //! The broadcast streams of a pass. Stream `s` of `n` sends the envelopes `s`, `s + n`, `s + 2n`, ...
 //!
-//! Without a rate a stream is a closed loop: it sends when an answer makes room, and latencies count from sending.
-//! With a rate each envelope has a time at which it is due, and latencies count from then, so that waiting for a
-//! stalled node is included.
+//! Without a rate, a stream is a closed loop: it sends whenever a response frees a slot, and latency is measured from
+//! the send time. With a rate, each envelope has a scheduled time and latency is measured from then, so that it
+//! includes waiting for a stalled node.
 //!
 //! If a stream loses its orderer, it ends, or continues at another one with the envelopes not sent yet. Each [`Leg`]
 //! is the part with one orderer.
@@ -25,8 +25,8 @@ use crate::broadcast::{self, BroadcastAnswers, BroadcastGroup, BroadcastOptions,
 use crate::config_update::newest_config;
 use crate::connection::{ConnectError, Connection, Target};
 
-/// Pause after an unreachable orderer, or one that accepted nothing.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Backoff after an orderer is unreachable or has accepted nothing.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A connection, with the index of its target.
 pub(super) type Line = (usize, Connection);
@@ -48,7 +48,8 @@ pub(super) async fn connect(spec: &LoadSpec) -> Result<Vec<Line>, ConnectError> 
     try_join_all((0..spec.streams).map(line)).await
 }
 
-/// Largest number of consenters of the channels, if all are of type BFT and there are several orderers.
+/// Returns the largest number of consenters among the channels, provided that all channels use BFT and there are
+/// several orderers.
 pub(super) async fn bft_consenters(spec: &LoadSpec, lines: &[Line]) -> Option<usize> {
     let (_, connection) = lines.first().filter(|_| spec.targets.len() > 1)?;
     let mut consenters = None;
@@ -65,7 +66,7 @@ pub(super) async fn bft_consenters(spec: &LoadSpec, lines: &[Line]) -> Option<us
 /// All orderers of BFT channels, and the number of consenters.
 pub(super) type Group = (BroadcastGroup, usize);
 
-/// Opens a stream to all of `group`, or without one to the orderer of `connection`.
+/// Opens a stream to all orderers in `group`, or to the orderer of `connection` if there is no group.
 pub(super) fn open(
     group: Option<&Group>,
     connection: &Connection,
@@ -92,9 +93,9 @@ pub(super) struct Outcome {
 pub(super) struct Loss {
     pub(super) target: usize,
     pub(super) reason: String,
-    /// Envelopes sent there without an answer. They may be in a block.
+    /// Envelopes sent to this orderer without a response. They may be in a block.
     pub(super) unanswered: Vec<usize>,
-    /// The refused envelope, which is in no block.
+    /// The rejected envelope, which was not ordered.
     pub(super) refused: Option<usize>,
 }
 
@@ -122,7 +123,7 @@ pub(super) async fn all(
                 in_flight_max: spec.in_flight_max,
             },
             rate: spec.rate,
-            patience: spec.patience,
+            timeout: spec.patience,
             fail_over: spec.fail_over,
             one_by_one: spec.one_by_one,
         };
@@ -150,7 +151,7 @@ pub(super) struct Work {
 }
 
 impl Work {
-    /// The envelope at `position`; none after the last.
+    /// Returns the envelope at `position`, or `None` if the position is past the end.
     pub(super) fn at(&self, position: usize) -> Option<usize> {
         let place = self.first + position * self.step;
         match &self.selection {
@@ -167,7 +168,7 @@ struct Stream {
     options: BroadcastOptions,
     /// Envelopes per second of the whole run.
     rate: Option<u32>,
-    patience: Duration,
+    timeout: Duration,
     fail_over: bool,
     one_by_one: bool,
 }
@@ -191,7 +192,7 @@ impl Stream {
             group: self.group,
             options: self.options,
             rate: self.rate,
-            patience: self.patience,
+            timeout: self.timeout,
         }
     }
 
@@ -199,7 +200,7 @@ impl Stream {
         let mut position = 0;
         let mut last_answer = Instant::now();
         loop {
-            let leg = Leg::new(&self.work, position, self.rate, self.patience);
+            let leg = Leg::new(&self.work, position, self.rate, self.timeout);
             let (sender, answers) = open(self.group.as_ref(), &connection, self.options);
             let Err(error) = leg.run(sender, answers).await else {
                 return Ok(());
@@ -207,7 +208,7 @@ impl Stream {
             if leg.answered() > 0 {
                 last_answer = Instant::now();
             }
-            let is_over = !self.fail_over || !error.is_passing() || last_answer.elapsed() > self.patience;
+            let is_over = !self.fail_over || !error.is_passing() || last_answer.elapsed() > self.timeout;
             if is_over {
                 return Err(error.to_string());
             }
@@ -225,10 +226,10 @@ impl Stream {
         let mut target = lost;
         loop {
             target = (target + 1) % self.targets.len();
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
             match self.targets[target].connect().await {
                 Ok(connection) => return Ok((target, connection)),
-                Err(error) if since.elapsed() > self.patience => return Err(error.to_string()),
+                Err(error) if since.elapsed() > self.timeout => return Err(error.to_string()),
                 Err(_) => {}
             }
         }

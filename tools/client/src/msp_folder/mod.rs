@@ -52,7 +52,7 @@ impl MspFolder {
         Ok(Self { settings, warnings })
     }
 
-    /// As in a channel's config.
+    /// Returns the MSP as it appears in a channel's config.
     pub fn to_wire(&self) -> MspConfig {
         MspConfig {
             r#type: 0,
@@ -60,7 +60,7 @@ impl MspFolder {
         }
     }
 
-    /// Whether certificates state roles, which lets policies distinguish clients from peers.
+    /// Whether certificates encode roles, which lets policies distinguish clients from peers.
     pub fn has_node_ous(&self) -> bool {
         self.settings.fabric_node_ous.is_some()
     }
@@ -89,7 +89,7 @@ fn pem_files(folder: &Path, warnings: &mut Vec<String>) -> Result<Vec<Bytes>, Ms
         if pem::parse(&content).is_ok() {
             found.push(content);
         } else {
-            warnings.push(format!("{} holds no PEM block and is skipped", path.display()));
+            warnings.push(format!("skipping {}: no PEM block found", path.display()));
         }
     }
     Ok(found)

@@ -1,4 +1,4 @@
-//! Asks a node for its status: the operations listener, and the admin listener if that is not enough.
+//! Queries a node's status from its operations listener, falling back to the admin listener.
 
 use std::time::Duration;
 
@@ -10,17 +10,19 @@ use crate::operations::{ChannelReadiness, FailedCheck, OperationsClient, Readine
 use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus, IDENTITY_REFUSED};
 
 /// Time limit for all requests to a node.
-const NODE_TIME_MAX: Duration = Duration::from_secs(8);
+const NODE_TIMEOUT: Duration = Duration::from_secs(8);
 
-const NO_LISTENER: &str = "neither an operations listener nor an admin listener is given for it";
-const NO_OPERATIONS: &str =
-    "no operations listener is given for it, so its version, disks and certificates are not known";
-const NO_READYZ: &str = "it has no /readyz, as Fabric's orderers: its disks and certificates are not known";
+const NO_LISTENER: &str = "no operations or admin listener is specified for this node";
+const NO_OPERATIONS: &str = "no operations listener is specified for this node, so its version, disk and \
+    certificate status are unavailable";
+const NO_READYZ: &str = "the node has no /readyz endpoint (Fabric orderers do not provide one), so its \
+    disk and certificate \
+     status are unavailable";
 
-pub(super) async fn look_at(node: &NodeAccess) -> NodeStatus {
-    let asked = tokio::time::timeout(NODE_TIME_MAX, ask(node)).await;
+pub(super) async fn query_node(node: &NodeAccess) -> NodeStatus {
+    let asked = tokio::time::timeout(NODE_TIMEOUT, ask(node)).await;
     asked.unwrap_or_else(|_| {
-        NodeStatus::unreachable(&node.name, format!("no answer within {NODE_TIME_MAX:?}"))
+        NodeStatus::unreachable(&node.name, format!("no response within {NODE_TIMEOUT:?}"))
     })
 }
 
@@ -32,33 +34,36 @@ async fn ask(node: &NodeAccess) -> NodeStatus {
     };
     let asked = Timestamp::now();
     match operations.readiness().await {
-        Ok(readiness) => told(&node.name, readiness, asked, Timestamp::now()),
+        Ok(readiness) => from_readiness(&node.name, readiness, asked, Timestamp::now()),
         Err(AdminError::Refused { status: 404, .. }) => ask_without_readyz(node, operations).await,
         Err(error) => ask_admin(node, Some(error.to_string())).await,
     }
 }
 
-/// The status from the admin listener. `untold` explains why the operations listener was not used.
-async fn ask_admin(node: &NodeAccess, untold: Option<String>) -> NodeStatus {
+/// The status from the admin listener. `operations_error` explains why the operations listener was not used.
+async fn ask_admin(node: &NodeAccess, operations_error: Option<String>) -> NodeStatus {
     let Some(admin) = &node.admin else {
-        let error = untold.unwrap_or_else(|| NO_LISTENER.to_owned());
+        let error = operations_error.unwrap_or_else(|| NO_LISTENER.to_owned());
         return NodeStatus::unreachable(&node.name, error);
     };
     match channels(admin).await {
         Ok(channels) => {
             let is_ready = channels.iter().all(|channel| channel.said.ready);
             NodeStatus {
-                error: untold,
+                error: operations_error,
                 version: version(node.operations.as_ref()).await,
                 channels,
                 ..NodeStatus::new(&node.name, if is_ready { READY } else { NOT_READY })
             }
         }
-        Err(error) => NodeStatus::unreachable(&node.name, untold.unwrap_or_else(|| error.to_string())),
+        Err(error) => {
+            NodeStatus::unreachable(&node.name, operations_error.unwrap_or_else(|| error.to_string()))
+        }
     }
 }
 
-/// For Fabric's orderers, which have health and version there, but channels only at the admin listener.
+/// Queries a Fabric orderer, whose operations listener reports health and version; channels come from the admin
+/// listener.
 async fn ask_without_readyz(node: &NodeAccess, operations: &OperationsClient) -> NodeStatus {
     let asked = Timestamp::now();
     let health = match operations.health().await {
@@ -71,7 +76,7 @@ async fn ask_without_readyz(node: &NodeAccess, operations: &OperationsClient) ->
         None => NodeStatus::new(&node.name, ALIVE),
     };
     if !status.answered() {
-        // Only the admin listener does not answer, as the error says.
+        // Only the admin listener is unresponsive, which the error reports.
         ALIVE.clone_into(&mut status.state);
     }
     if status.version.is_none() {
@@ -94,7 +99,7 @@ fn failed(check: &FailedCheck) -> Reason {
     }
 }
 
-fn told(node: &str, readiness: Readiness, asked: Timestamp, answered: Timestamp) -> NodeStatus {
+fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, answered: Timestamp) -> NodeStatus {
     let channels = readiness.channels.into_iter();
     NodeStatus {
         node: node.to_owned(),
@@ -110,7 +115,7 @@ fn told(node: &str, readiness: Readiness, asked: Timestamp, answered: Timestamp)
     }
 }
 
-/// The node read its clock between request and answer.
+/// Estimates the clock offset, given that the node read its clock between request and response.
 pub(super) fn clock_ms(time: &str, asked: Timestamp, answered: Timestamp) -> Option<i64> {
     let time: Timestamp = time.parse().ok()?;
     let (asked, answered) = (asked.as_millisecond(), answered.as_millisecond());
@@ -131,9 +136,9 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
         match admin.info(&name).await {
             Ok(info) => channels.push(ChannelStatus {
                 lag: 0,
-                said: judged(info),
+                said: derive_readiness(info),
             }),
-            // Removed since it was listed.
+            // The channel was removed after it was listed.
             Err(AdminError::Refused { status: 404, .. }) => {}
             Err(error) => return Err(error),
         }
@@ -142,7 +147,7 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
 }
 
 /// Readiness derived from the admin API, for nodes without `/readyz`.
-pub(super) fn judged(info: ChannelInfo) -> ChannelReadiness {
+pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
     let trouble = info
         .consensus
         .as_ref()
@@ -170,7 +175,8 @@ pub(super) fn judged(info: ChannelInfo) -> ChannelReadiness {
     }
 }
 
-/// What an active consenter names. With a damaged block it serves the others; with a refused identity it is of no use.
+/// Classifies the fault that an active consenter reports. With a corrupt block it still serves the other blocks; with a
+/// rejected identity it is unusable.
 fn fault_of_consenter(message: String) -> Reason {
     let blocking = message.starts_with(IDENTITY_REFUSED);
     let code = if blocking {
@@ -185,12 +191,12 @@ fn fault_of_consenter(message: String) -> Reason {
     }
 }
 
-/// The warning about members that do not answer, as in `/readyz`.
+/// Returns the warning about unresponsive members, as in `/readyz`.
 pub fn missing_members(consensus: &Consensus) -> Option<Reason> {
     let missing = consensus.missing().into_iter();
     let names: Vec<_> = missing.map(|id| consensus.name(id)).collect();
     let verb = if names.len() == 1 { "does" } else { "do" };
-    // Members of BFT hear each other, and not their leader alone.
+    // BFT members communicate with each other, not only with the leader.
     let whom = if consensus.is_bft() {
         "this node"
     } else {

@@ -1,7 +1,7 @@
-//! Compares the blocks of nodes: heights can be equal where the histories are not.
+//! Compares the blocks of nodes, because nodes at equal heights can still have forked.
 //!
-//! Each node names the hash of its newest block. Of the highest node, the blocks with the numbers of the others' newest ones are
-//! fetched. Only if two differ, more are fetched to find the first one that does.
+//! Each node reports the hash of its newest block. The corresponding blocks are fetched from the highest node and
+//! compared. Only on a mismatch are more blocks fetched, to find the first difference.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::{NodeAccess, NodeStatus};
 use crate::operations::Reason;
 use crate::participation::BlockChoice;
 
-/// Code of the problem that two nodes have different blocks of one number.
+/// Problem code for two nodes that have different blocks with the same number.
 const TWO_HISTORIES: &str = "two_histories";
 
 /// Time limit for a comparison.
-const TIME_MAX: Duration = Duration::from_secs(8);
-/// Comparisons at once.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Maximum number of concurrent comparisons.
 const CONCURRENT_MAX: usize = 16;
 
 /// A channel on a node.
@@ -32,7 +32,7 @@ struct Holder<'a> {
     newest_hash: Option<Hash>,
 }
 
-/// A channel on its highest node, and on another one.
+/// A channel on the node with the greatest height, and on another node.
 type Pair<'a> = (ChannelId, Holder<'a>, Holder<'a>);
 
 /// Two nodes with different blocks.
@@ -42,9 +42,9 @@ struct Difference {
     message: String,
 }
 
-/// Adds the problem to both nodes where their blocks differ.
+/// Compares the nodes' blocks, and adds a problem to both nodes of each pair whose blocks differ.
 pub(super) async fn compare(access: &[NodeAccess], nodes: &mut [NodeStatus]) {
-    // Futures, not a closure of the stream: that would make all of this unusable for tasks of a runtime.
+    // Collect the futures first: a closure in the stream would prevent this future from being spawned as a task.
     let comparing: Vec<_> = pairs(access, nodes).into_iter().map(compare_pair).collect();
     let found: Vec<Difference> = stream::iter(comparing)
         .buffer_unordered(CONCURRENT_MAX)
@@ -69,7 +69,7 @@ pub(super) async fn compare(access: &[NodeAccess], nodes: &mut [NodeStatus]) {
 }
 
 async fn compare_pair((channel, highest, other): Pair<'_>) -> Option<Difference> {
-    let compared = tokio::time::timeout(TIME_MAX, difference(&channel, highest, other)).await;
+    let compared = tokio::time::timeout(COMPARE_TIMEOUT, difference(&channel, highest, other)).await;
     Some(Difference {
         message: compared.ok()??,
         channel: channel.to_string(),
@@ -77,7 +77,7 @@ async fn compare_pair((channel, highest, other): Pair<'_>) -> Option<Difference>
     })
 }
 
-/// Each node with the highest one of the same channel.
+/// Pairs each node with the node that has the greatest height in the same channel.
 fn pairs<'a>(access: &'a [NodeAccess], nodes: &[NodeStatus]) -> Vec<Pair<'a>> {
     let mut holders: BTreeMap<ChannelId, Vec<Holder<'a>>> = BTreeMap::new();
     for (node, (access, status)) in access.iter().zip(nodes).enumerate() {
@@ -103,7 +103,7 @@ fn pairs<'a>(access: &'a [NodeAccess], nodes: &[NodeStatus]) -> Vec<Pair<'a>> {
     pairs
 }
 
-/// In words; none if there is none, or if it cannot be found out.
+/// Describes the difference. Returns `None` if there is none or it cannot be determined.
 async fn difference(channel: &ChannelId, highest: Holder<'_>, other: Holder<'_>) -> Option<String> {
     let newest = other.height - 1;
     if !differs(channel, highest, other, newest).await? {
@@ -113,9 +113,9 @@ async fn difference(channel: &ChannelId, highest: Holder<'_>, other: Holder<'_>)
     let (one, other) = (&highest.access.name, &other.access.name);
     Some(match first {
         Some(number) => format!(
-            "the channel has two histories: block {number} is the first one that is not the same on {one} and {other}"
+            "the channel has two histories: block {number} is the first block that differs between {one} and {other}"
         ),
-        None => format!("the channel has two histories: block {newest} is not the same on {one} and {other}"),
+        None => format!("the channel has two histories: block {newest} differs between {one} and {other}"),
     })
 }
 
@@ -125,7 +125,7 @@ async fn first_difference(
     other: Holder<'_>,
     newest: u64,
 ) -> Option<u64> {
-    // All blocks below `same` are the same; `different` is not.
+    // Invariant: all blocks below `same` match, and block `different` does not.
     let (mut same, mut different) = (0, newest);
     while same < different {
         let middle = same + (different - same) / 2;

@@ -1,5 +1,5 @@
-//! The status of a cluster: what each node says of itself (`ask`), and how they differ: in height, and in their blocks
-//! (`history`). `ordain status` and the doctors show these same problems.
+//! The status of a cluster: each node's own report (`ask`), and the differences between nodes in height and in blocks
+//! (`history`). `ordain status` and the doctors show the same problems.
 
 mod ask;
 mod history;
@@ -31,7 +31,7 @@ pub struct NodeAccess {
 pub struct ClusterStatus {
     /// The overall result.
     pub verdict: Verdict,
-    /// In the given order.
+    /// The nodes, in the given order.
     pub nodes: Vec<NodeStatus>,
     /// The expected channel, if no node has it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -42,11 +42,11 @@ pub struct ClusterStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Each node answers, and all its channels are ready with all their members.
+    /// Every node responds, and all its channels are ready with all their members.
     Well,
-    /// Each node answers, but something is not ready or [missing](ClusterStatus::is_degraded).
+    /// Every node responds, but something is not ready or [missing](ClusterStatus::is_degraded).
     NotReady,
-    /// A node does not answer.
+    /// A node does not respond.
     Unreachable,
 }
 
@@ -57,55 +57,55 @@ pub struct NodeStatus {
     pub node: String,
     /// `ready`, `not_ready`, `starting`, `stopping` or `unreachable`; `alive` if its channels are unknown.
     pub state: String,
-    /// Why requests failed.
+    /// The error of a failed request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// Why information is missing although no request failed.
+    /// The reason that information is missing although no request failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// Its version, if known.
+    /// The node's version, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// How far its clock is ahead of this machine's, in milliseconds, up to the duration of the request.
+    /// Offset of the node's clock from this machine's, in milliseconds, accurate to the duration of the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_ms: Option<i64>,
     /// Problems of the whole node.
     pub reasons: Vec<Reason>,
     /// The file systems that it writes to.
     pub disks: Vec<Disk>,
-    /// Its own certificates.
+    /// The node's own certificates.
     pub certificates: Vec<Certificate>,
-    /// Its channels.
+    /// The node's channels.
     pub channels: Vec<ChannelStatus>,
 }
 
 /// The status of a channel on a node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ChannelStatus {
-    /// Number of blocks that another node has, or this one knows of, and that are missing here.
+    /// Number of blocks that this node lacks, according to its own report or another node's height.
     pub lag: u64,
     /// The node's own information.
     #[serde(flatten)]
     pub said: ChannelReadiness,
 }
 
-/// State of a node that does not answer.
+/// State of a node that does not respond.
 pub const UNREACHABLE: &str = "unreachable";
 /// State of a node with unknown channels.
 pub const ALIVE: &str = "alive";
 const READY: &str = "ready";
 const NOT_READY: &str = "not_ready";
 
-/// How long a new block may take from one node to the others.
-const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(3);
+/// Maximum expected time for a new block to reach all nodes.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Code of the problem that blocks are missing.
+/// Problem code for missing blocks.
 const BEHIND: &str = "behind";
-/// Code of the warning about a member that does not answer the others.
+/// Warning code for a member that does not respond to the others.
 const MEMBER_MISSING: &str = "member_missing";
 
 impl NodeStatus {
-    /// Whether it answered.
+    /// Whether the node responded.
     pub fn answered(&self) -> bool {
         self.state != UNREACHABLE
     }
@@ -125,8 +125,9 @@ impl NodeStatus {
         }
     }
 
-    /// Whether the list of channels is complete, which it is not while the node opens or closes them.
-    fn has_told_channels(&self) -> bool {
+    /// Whether the list of channels is complete. The list is incomplete while the node is opening or closing its
+    /// channels.
+    fn has_listed_channels(&self) -> bool {
         [READY, NOT_READY].contains(&self.state.as_str())
     }
 
@@ -136,7 +137,7 @@ impl NodeStatus {
             .any(|status| status.said.info.name == channel)
     }
 
-    /// Adds a problem of a channel that the node does not see itself.
+    /// Adds a channel problem that the node cannot detect itself.
     fn add_problem(&mut self, channel: &str, reason: Reason) {
         let mut channels = self.channels.iter_mut();
         let Some(found) = channels.find(|status| status.said.info.name == channel) else {
@@ -153,7 +154,7 @@ impl NodeStatus {
 impl ClusterStatus {
     /// Reports `channel` as missing if no node has it.
     pub fn expect_channel(&mut self, channel: &str) {
-        let is_missing = |node: &NodeStatus| node.has_told_channels() && !node.has(channel);
+        let is_missing = |node: &NodeStatus| node.has_listed_channels() && !node.has(channel);
         if !self.nodes.is_empty() && self.nodes.iter().all(is_missing) {
             self.missing_channel = Some(channel.to_owned());
             self.verdict = self.verdict.max(Verdict::NotReady);
@@ -172,12 +173,13 @@ impl ClusterStatus {
     }
 }
 
-/// Asks all nodes concurrently. A second time if one seems to lack blocks for good: the missing one may just be on its way.
+/// Queries all nodes concurrently. Queries again if a node appears stalled, because the missing block may still be in
+/// flight.
 pub async fn cluster_status(nodes: &[NodeAccess]) -> ClusterStatus {
-    let mut found = join_all(nodes.iter().map(ask::look_at)).await;
+    let mut found = join_all(nodes.iter().map(ask::query_node)).await;
     if compare(found.clone()).has_stalled() {
-        tokio::time::sleep(ARRIVAL_TIME_MAX).await;
-        found = join_all(nodes.iter().map(ask::look_at)).await;
+        tokio::time::sleep(ARRIVAL_TIMEOUT).await;
+        found = join_all(nodes.iter().map(ask::query_node)).await;
     }
     history::compare(nodes, &mut found).await;
     compare(found)
@@ -204,7 +206,7 @@ fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
     }
     nodes.iter_mut().for_each(add_stalled);
     add_missing_channels(&mut nodes);
-    let verdict = nodes.iter().map(judge).max().unwrap_or(Verdict::Well);
+    let verdict = nodes.iter().map(node_verdict).max().unwrap_or(Verdict::Well);
     ClusterStatus {
         verdict,
         nodes,
@@ -212,7 +214,7 @@ fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
     }
 }
 
-/// Adds the problem where other nodes name a consenter that does not have the channel.
+/// Reports nodes that are listed as consenters by other nodes but do not have the channel.
 fn add_missing_channels(nodes: &mut [NodeStatus]) {
     let mut consenters = BTreeSet::new();
     for channel in nodes.iter().flat_map(|node| &node.channels) {
@@ -221,12 +223,13 @@ fn add_missing_channels(nodes: &mut [NodeStatus]) {
         consenters.extend(addresses.map(|address| (info.name.clone(), address.clone())));
     }
     for (channel, address) in consenters {
-        let lacks_it =
-            |node: &&mut NodeStatus| node.node == address && node.has_told_channels() && !node.has(&channel);
+        let lacks_it = |node: &&mut NodeStatus| {
+            node.node == address && node.has_listed_channels() && !node.has(&channel)
+        };
         if let Some(node) = nodes.iter_mut().find(lacks_it) {
             node.reasons.push(Reason {
                 code: "channel_missing".to_owned(),
-                message: format!("it is a consenter of {channel}, but does not have that channel"),
+                message: format!("the node is a consenter of {channel}, but has not joined that channel"),
                 blocking: true,
             });
             NOT_READY.clone_into(&mut node.state);
@@ -234,7 +237,7 @@ fn add_missing_channels(nodes: &mut [NodeStatus]) {
     }
 }
 
-/// Adds the problem where a lag does not shrink, unless the node has told why.
+/// Adds a problem for each channel whose lag is not shrinking, unless the node already reports a cause.
 fn add_stalled(node: &mut NodeStatus) {
     let of_channel = |channel: &ChannelStatus| {
         let message = stalled(channel.lag, channel.said.since_block()?)?;
@@ -243,8 +246,8 @@ fn add_stalled(node: &mut NodeStatus) {
             message,
             blocking: true,
         };
-        let is_told = channel.said.reasons.iter().any(|reason| reason.blocking);
-        (!is_told).then(|| (channel.said.info.name.clone(), reason))
+        let has_cause = channel.said.reasons.iter().any(|reason| reason.blocking);
+        (!has_cause).then(|| (channel.said.info.name.clone(), reason))
     };
     let found: Vec<_> = node.channels.iter().filter_map(of_channel).collect();
     for (channel, reason) in found {
@@ -252,7 +255,7 @@ fn add_stalled(node: &mut NodeStatus) {
     }
 }
 
-fn judge(node: &NodeStatus) -> Verdict {
+fn node_verdict(node: &NodeStatus) -> Verdict {
     let lacks_member = node.channels.iter().any(|channel| lacks_member(&channel.said));
     match (node.answered(), is_working(node)) {
         (false, _) => Verdict::Unreachable,

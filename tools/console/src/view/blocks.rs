@@ -15,11 +15,11 @@ use crate::refusal::Refusal;
 
 /// Page size for blocks.
 pub(crate) const COUNT_MAX: usize = 200;
-/// Blocks of the index that one request looks at.
+/// Maximum number of index entries that one request scans.
 const SEARCHED_MAX: u64 = 20_000;
-/// Bytes of blocks that are fetched for one answer, beyond its first block.
+/// Maximum bytes of blocks fetched for one response, after the first block.
 const FETCHED_BYTES_MAX: u64 = 32 << 20;
-/// Blocks that are fetched at once.
+/// Maximum number of blocks fetched concurrently.
 const CONCURRENT_MAX: usize = 3;
 /// Blocks in the charts.
 const ACTIVITY_BLOCKS: usize = 500;
@@ -109,11 +109,11 @@ async fn select(
 }
 
 fn unusable(error: &IndexError) -> Refusal {
-    let next = "blocks can still be found by their number";
+    let next = "you can still look up blocks by number";
     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string(), next)
 }
 
-/// From the node, for blocks that the index does not have yet.
+/// Fetches blocks from a node, for ranges that are not indexed yet.
 async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusal> {
     let numbers = (before.saturating_sub(count as u64)..before).rev();
     let mut fetched = stream::iter(numbers.map(|number| app.source.block(number))).buffered(CONCURRENT_MAX);
@@ -121,7 +121,7 @@ async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusa
     while let Some(block) = fetched.next().await {
         let block = match block {
             Ok(block) => block,
-            // Older ones are missing too.
+            // Older blocks are missing too.
             Err(_) if !selection.blocks.is_empty() => {
                 selection.next = None;
                 break;
@@ -169,7 +169,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
         }
         (Lookup::Ambiguous, ..) => Refusal::new(
             StatusCode::CONFLICT,
-            format!("several ids start with {text}"),
+            format!("multiple ids start with {text}"),
             "enter more digits",
         ),
         (_, Some(number), _) => Refusal::not_found(
@@ -177,7 +177,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
             format!("the newest block is {newest}"),
         ),
         (.., Err(error)) => Refusal::invalid(
-            format!("this is neither a block number nor an id: {error}"),
+            format!("the search text is neither a block number nor an id: {error}"),
             "enter a block number, or the start of a block hash or transaction id; for payloads use the Search page",
         ),
         (.., Ok(_)) if live.index.to < live.height => Refusal::not_found(
@@ -188,7 +188,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
             ),
         ),
         (.., Ok(_)) => Refusal::not_found(
-            format!("this id is not in blocks {} to {newest}", live.index.from),
+            format!("id not found in blocks {} to {newest}", live.index.from),
             "check the id and the channel",
         ),
     })

@@ -5,10 +5,12 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use client::doctor::{Finding, Severity, channel, nodes, policies};
+use client::consenters::RunningNodes;
+use client::diagnostics::{Finding, Severity, channel, nodes, policies};
 use client::participation::{AdminError, ChannelInfo};
 use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
 use client::tls::ClientTls;
+use sdk::blocks::Tip;
 use sdk::deliver::DeliverService;
 use serde::Serialize;
 use tokio::time::timeout;
@@ -16,12 +18,11 @@ use tokio::time::timeout;
 use super::name;
 use crate::app::App;
 use crate::refusal::Refusal;
-use crate::source::NodeHeight;
 
 /// Lifetime of cached findings, which need a connection to each consenter.
 const FINDINGS_TTL: Duration = Duration::from_secs(30);
-/// The page waits for it.
-const PROGRAM_TIME_MAX: Duration = Duration::from_millis(500);
+/// Timeout for querying the node's version. Short, because the page waits for it.
+const VERSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -39,7 +40,7 @@ pub(crate) struct NodeView {
     pub(crate) answers: bool,
     pub(crate) height: Option<u64>,
     pub(crate) role: Option<String>,
-    /// Blocks that another node has and this one does not.
+    /// Number of blocks by which this node lags behind the most advanced node.
     pub(crate) lag: Option<u64>,
     /// Problem, or missing information.
     pub(crate) text: Option<String>,
@@ -128,7 +129,7 @@ fn view(finding: &Finding) -> Option<FindingView> {
     })
 }
 
-/// Calls all consenters, at most once in some seconds.
+/// Checks all consenters, and caches the result for [`FINDINGS_TTL`].
 async fn config_findings(app: &App) -> Vec<FindingView> {
     let mut known = app.findings.lock().await;
     if let Some(Findings { found, .. }) = known.as_ref().filter(|known| known.at.elapsed() < FINDINGS_TTL) {
@@ -155,12 +156,13 @@ async fn examine(app: &App) -> Result<Vec<Finding>, Refusal> {
         Some(tls) => tls.clone(),
         None => ClientTls::for_authorities([], None).map_err(Refusal::unreadable)?,
     };
-    let mut findings = channel::findings(&config, &tls, SystemTime::now()).await;
+    let mut findings =
+        channel::findings(&config, &tls, SystemTime::now(), &[], &RunningNodes::default()).await;
     findings.extend(policies::findings(&config));
     Ok(findings)
 }
 
-/// The channel on a node.
+/// Returns the status of the channel on a node.
 fn of_channel<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStatus> {
     node.channels
         .iter()
@@ -169,7 +171,7 @@ fn of_channel<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStat
 
 fn node_views(
     addresses: &[String],
-    answers: &[Result<NodeHeight, String>],
+    answers: &[Result<Tip, String>],
     status: &ClusterStatus,
     channel: &str,
 ) -> Vec<NodeView> {
@@ -223,7 +225,7 @@ fn role(info: &ChannelInfo) -> String {
     }
 }
 
-/// Leader of the newest term. Fabric's orderers do not name it.
+/// Returns the leader of the newest term. Fabric's orderers do not report a leader.
 fn leader(status: &ClusterStatus, channel: &str) -> Option<String> {
     let channels = status.nodes.iter().filter_map(|node| of_channel(node, channel));
     let told = channels.filter_map(|status| status.said.info.consensus.as_ref());
@@ -242,8 +244,8 @@ fn missing_listeners(nodes: &[NodeAccess], service: DeliverService) -> Vec<Strin
     let missing = nodes.iter().filter_map(|node| match (&node.operations, &node.admin) {
         (Some(_), _) => None,
         (None, Some(_)) => Some(format!(
-            "{}: no operations listener is configured, so disks, certificates and clock are unknown. Add \"operations\" \
-             to the connection file.",
+            "{}: no operations listener is configured, so disk, certificate and clock status is unavailable. \
+             Add \"operations\" to the connection file.",
             node.name
         )),
         (None, None) => Some(format!(
@@ -255,7 +257,7 @@ fn missing_listeners(nodes: &[NodeAccess], service: DeliverService) -> Vec<Strin
     missing.collect()
 }
 
-/// The program that the orderers run, if the first one tells soon.
+/// Returns the orderers' implementation and version, if the first one responds in time.
 pub(crate) async fn program(app: &App) -> Option<String> {
     let operations = app.nodes.iter().find_map(|node| node.operations.as_ref())?;
     let ask = async {
@@ -269,7 +271,7 @@ pub(crate) async fn program(app: &App) -> Option<String> {
             Err(_) => None,
         }
     };
-    timeout(PROGRAM_TIME_MAX, ask).await.ok()?
+    timeout(VERSION_TIMEOUT, ask).await.ok()?
 }
 
 #[cfg(test)]
@@ -279,9 +281,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heights_and_lags_are_known_without_any_listener() {
+    fn heights_and_lags_need_no_listener() {
         let addresses = ["a:1", "b:1", "c:1"].map(str::to_owned);
-        let newest = |is_fresh, height| Ok(NodeHeight { is_fresh, height });
+        let newest = |is_fresh, height| Ok(Tip { is_fresh, height });
         let answers = [newest(true, 7), newest(false, 5), Err("refused".to_owned())];
         let status = ClusterStatus {
             verdict: Verdict::Well,
@@ -307,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_for_lack_of_a_listener_is_named() {
+    fn missing_listeners_are_reported() {
         let node = NodeAccess {
             name: "a:1".to_owned(),
             operations: None,

@@ -39,7 +39,7 @@ pub(crate) struct EnvelopeLine {
     pub(crate) verdict: Verdict,
 }
 
-/// Validity of an envelope, which only peers decide. From an orderer all are `Ordered`.
+/// The validity of an envelope, which only peers determine. Envelopes read from an orderer are always `Ordered`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub(crate) enum Verdict {
@@ -48,7 +48,7 @@ pub(crate) enum Verdict {
     Ordered,
 }
 
-/// A peer's verdicts of a block's envelopes, a byte each.
+/// A peer's validation codes for a block's envelopes, one byte each.
 pub(crate) struct Verdicts(Bytes);
 
 impl Verdicts {
@@ -119,7 +119,7 @@ pub(crate) struct EnvelopeView {
     block: u64,
     /// The id in the header, if it is not the one computed from nonce and creator.
     header_tx_id: Option<String>,
-    /// None: the block before it is not known, or the envelope has no sender.
+    /// `None` if the previous block is unknown, or the envelope has no creator.
     pub(crate) signature: Option<Check>,
     pub(crate) transaction: Option<FabricTransaction>,
     agent: Option<AgentMessage>,
@@ -152,12 +152,7 @@ pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<Env
 
 /// The serialized envelope, and its block.
 pub(crate) async fn entry(app: &App, number: u64, index: usize) -> Result<(Block, Bytes), Refusal> {
-    let block = app
-        .source
-        .block(number)
-        .await?
-        .decode()
-        .map_err(Refusal::unreadable)?;
+    let block = app.source.decoded(number).await?;
     let entries = block.data.as_ref().map_or(&[][..], |data| &data.data[..]);
     let count = entries.len();
     let entry = entries.get(index).cloned().ok_or_else(|| {
@@ -165,13 +160,13 @@ pub(crate) async fn entry(app: &App, number: u64, index: usize) -> Result<(Block
         Refusal::new(
             StatusCode::NOT_FOUND,
             error,
-            format!("it has {count} envelopes, numbered from 0"),
+            format!("the block has {count} envelopes, numbered from 0"),
         )
     })?;
     Ok((block, entry))
 }
 
-/// Uses the config before the block, like the orderer.
+/// Verifies the envelope's signature against the config that was active before the block, as the orderer does.
 fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
     let creator = opened.signature_header().ok()?.creator;
     if creator.is_empty() {
@@ -186,7 +181,7 @@ fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
         Check::passes(format!("Signed by {subject} of {msp_id}."))
     } else {
         Check::fails(format!(
-            "The signature does not match the named creator, {subject} of {msp_id}."
+            "The signature does not match the claimed creator, {subject} of {msp_id}."
         ))
     })
 }
@@ -220,13 +215,13 @@ mod tests {
         assert!(member.ok && member.text.contains("IdemixMSP"), "{member:?}");
         let mismatch = check("message-mismatch.pb");
         assert!(
-            !mismatch.ok && mismatch.text.contains("another pseudonym"),
+            !mismatch.ok && mismatch.text.contains("a different pseudonym"),
             "{mismatch:?}"
         );
     }
 
     #[test]
-    fn only_a_peer_says_what_is_valid() {
+    fn validity_is_read_only_from_peer_blocks() {
         let mut block = protos::block::next(protos::BlockNumber(1), &[0; 32], vec![]);
         if let Some(slots) = &mut block.metadata {
             slots.metadata[2] = Bytes::from_static(&[0, 11, 77]);

@@ -14,7 +14,7 @@ use crate::refusal::Refusal;
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Explanation {
     pub(crate) changes: Vec<String>,
-    /// Signers that count.
+    /// The signers whose signatures are counted.
     pub(crate) signed: Vec<String>,
     /// Principals that could still sign.
     pub(crate) missing: Vec<String>,
@@ -42,7 +42,7 @@ fn evaluate(config: &Bundle, update: &UpdateEnvelope) -> Result<Explanation, Ref
                 "the update does not apply to config {}: {error}",
                 config.sequence()
             ),
-            "unless it was already applied, create it again from the current config",
+            "if the update has not been applied yet, create it again from the current config",
         )
     })?;
     let explanation = &explained.explanation;
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn who_still_must_sign_an_update_is_named_with_the_command() {
+    fn missing_signers_are_listed_with_command() {
         let open = explained("updates/add-org-one-sig.pb");
         assert!(
             !open.missing.is_empty() && open.missing.iter().all(|one| one.contains("Org2MSP")),

@@ -8,21 +8,21 @@ use serde::Serialize;
 
 use super::visible;
 
-/// Policies of large channels name hundreds of organisations.
+/// Maximum length of a policy description. Policies of large channels list hundreds of organisations.
 const PHRASE_CHARS_MAX: usize = 1000;
 
-/// A policy, with its rule in words.
+/// A policy, with a description of its rule.
 #[derive(Debug, Serialize)]
 pub(crate) struct Policy {
     pub(crate) path: String,
     pub(crate) sentence: String,
 }
 
-/// An action on the channel, with the signatures that it needs in words.
+/// An action on the channel, with a description of the required signatures.
 #[derive(Debug, Serialize)]
 pub(crate) struct Permission {
     pub(crate) task: &'static str,
-    /// Path of the policy that decides.
+    /// Path of the governing policy.
     policy: String,
     pub(crate) sentence: String,
 }
@@ -96,7 +96,7 @@ enum Need {
     },
     /// A rule that is shown as written.
     Rule(String),
-    /// At least so many of the parts.
+    /// At least this many of the parts.
     Of(usize, Vec<Need>),
 }
 
@@ -112,7 +112,7 @@ impl Need {
                         Self::group(needed, open.iter().map(|one| Self::principal(one)).collect())
                     }
                     None if signed.is_empty() => Self::Rule(rule.clone()),
-                    None => Self::Rule(format!("further signers of {rule}")),
+                    None => Self::Rule(format!("additional signers for {rule}")),
                 }
             }
             Asks::SubPolicies { needed: None, .. } => Self::Rule("an invalid rule".to_owned()),
@@ -148,7 +148,7 @@ impl Need {
         }
     }
 
-    /// `needed` of `parts`. Alternatives are flattened and merged by organisation.
+    /// Builds a requirement for `needed` out of `parts`. Alternatives are flattened and merged by organisation.
     fn group(needed: usize, mut parts: Vec<Self>) -> Self {
         if needed > parts.len() {
             return Self::Rule("more signers than the channel has".to_owned());
@@ -232,7 +232,7 @@ fn organisations(parts: &[Need]) -> Option<(String, Vec<&str>)> {
     Some((either(shared), msp_ids.collect::<Option<_>>()?))
 }
 
-/// `a, b or c`
+/// Joins words in the form `a, b or c`.
 fn either(words: &[&str]) -> String {
     match words.split_last() {
         Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn remaining_signatures_say_that_one_alternative_is_enough() {
+    fn remaining_signatures_list_alternatives() {
         let mut admins = ["A.admin", "B.admin", "C.admin"].map(signatures);
         admins[0].satisfied = true;
         assert_eq!(

@@ -12,7 +12,7 @@ const VERSION: Shape = &[Field::Number, Field::Number];
 const READ: Shape = &[Field::Bytes, Field::Message(VERSION)];
 /// `KVWrite`: key, is deleted, value.
 const WRITE: Shape = &[Field::Bytes, Field::Number, Field::Bytes];
-/// `KVWriteHash`: the same with hashes, and is purged.
+/// `KVWriteHash`: hashed key, is deleted, hashed value, is purged.
 const HASHED_WRITE: Shape = &[Field::Bytes, Field::Number, Field::Bytes, Field::Number];
 /// `KVMetadataWrite` and `KVMetadataWriteHash`: key, and entries of name and value.
 const METADATA_WRITE: Shape = &[Field::Bytes, Field::Repeated(&[Field::Bytes, Field::Bytes])];
@@ -176,7 +176,7 @@ fn children(parts: impl Iterator<Item = Part>, field: u32) -> impl Iterator<Item
     parts.flat_map(move |(scope, part)| all(&part, field).map(move |child| (scope.clone(), child)))
 }
 
-/// Keys and entries share field 1 as their key.
+/// Reads the key of an entry. All entry types store their key in field 1.
 fn scoped_key(scope: Scope, entry: &Bytes) -> ScopedKey {
     let key = bytes(entry, 1);
     let key = if scope.collection.is_some() {
@@ -229,7 +229,7 @@ fn range_query((scope, query): Part) -> RangeQuery {
     }
 }
 
-/// A metadata write with each of its entries, or once with none.
+/// Pairs a metadata write with each of its entries. A write without entries is returned once, paired with `None`.
 fn metadata_entries(write: Part) -> impl Iterator<Item = (Part, Option<Bytes>)> {
     let mut entries = all(&write.1, 2);
     let first = entries.next();

@@ -1,7 +1,7 @@
 //! Searches the payloads of a block range.
 //!
-//! A request does a bounded amount of work and returns the position to continue from. So the caller has progress, and cancels
-//! by not continuing.
+//! Each request does a bounded amount of work and returns the position to continue from. The caller can therefore show
+//! progress, and can cancel by not sending the next request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use crate::refusal::Refusal;
 use crate::source::SourceError;
 
 const HITS_MAX: usize = 100;
-/// A request starts no further block after this time.
+/// Time after which a request stops reading further blocks.
 const TIME_SLICE: Duration = Duration::from_millis(500);
 const TEXT_BYTES_MAX: usize = 1024;
 /// Bytes shown before and after a match.
@@ -74,7 +74,7 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         let error = format!("the range from block {} to block {to} is empty", query.from);
         return Err(Refusal::invalid(
             error,
-            format!("choose blocks between 0 and {newest}, the lower number first"),
+            format!("specify blocks between 0 and {newest}, with the lower number first"),
         ));
     }
     let mut page = SearchPage {
@@ -133,7 +133,7 @@ struct Needle {
 impl Needle {
     fn new(text: &str) -> Result<Self, Refusal> {
         if !(1..=TEXT_BYTES_MAX).contains(&text.len()) {
-            let error = format!("the search text has {} bytes", text.len());
+            let error = format!("the search text is {} bytes long", text.len());
             return Err(Refusal::invalid(
                 error,
                 format!("enter between 1 and {TEXT_BYTES_MAX} bytes"),

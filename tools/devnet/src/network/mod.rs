@@ -41,19 +41,20 @@ pub use files::{connection_file, genesis_file, is_local};
 use node_files::NodeMaker;
 pub use node_files::add_node;
 
-/// Shorter than the default, since there is no network latency: a lost leader is noticed after one to two seconds.
+/// Raft tick interval. It is shorter than the default because there is no network latency, so a leader failure is
+/// detected within one to two seconds.
 const TICK_INTERVAL: &str = "100ms";
 
 /// Describes a network to create.
 #[derive(Clone, Debug)]
 pub struct NetworkSpec {
     pub channel: ChannelId,
-    /// The organisation that runs the nodes. They are added to its identities.
+    /// The organisation that runs the nodes. The nodes are added to this organisation's identities.
     pub orderers: Organisation,
-    /// The organisations that use the channel. The connection file is for a user of the first one, which needs at
-    /// least one.
+    /// The client organisations of the channel. The first organisation must have at least one user, for whom the
+    /// connection file is written.
     pub clients: Vec<Organisation>,
-    /// At least one.
+    /// Must not be empty.
     pub nodes: Vec<NodeSpec>,
     /// With BFT the nodes need P-256 identities.
     pub consensus: ConsensusKind,
@@ -76,7 +77,7 @@ pub struct NodeSpec {
     pub name: String,
     /// Relative to the network's folder; may be empty.
     pub folder: PathBuf,
-    /// For clients and the other nodes.
+    /// The address for clients and other nodes.
     pub address: Address,
     pub admin_port: u16,
     pub operations_port: u16,
@@ -85,9 +86,9 @@ pub struct NodeSpec {
 /// The network could not be created. Its files have been removed.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
-    #[error("{} exists already and is not replaced", path.display())]
+    #[error("{} already exists and is not replaced", path.display())]
     Exists { path: PathBuf },
-    #[error("nobody could use the channel: its first organisation has no user")]
+    #[error("cannot create the network: its first organisation has no users")]
     NoUser,
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
@@ -132,7 +133,7 @@ pub fn connection_of(
     Network { folder, spec }.connection(client)
 }
 
-/// Best effort: the error that led here is the one to report.
+/// Removes a file or folder. Errors are ignored so that the original error is reported.
 fn remove(path: &Path) {
     let _ = if path.is_dir() {
         fs::remove_dir_all(path)
@@ -180,7 +181,7 @@ impl Network<'_> {
         let channel = spec.channel.clone();
         let Ok(mut channel) = GenesisSpec::of_tree_with(spec.consensus, channel, &root, manifest, address_of)
         else {
-            unreachable!("a node of the manifest that is not in the spec");
+            unreachable!("the manifest lists a node that is not in the spec");
         };
         channel.batch = spec.batch;
         let mut profile = channel.profile()?.profile;
@@ -220,7 +221,7 @@ fn with_node(mut org: Organisation, node: &NodeSpec) -> Organisation {
     org
 }
 
-/// The names in a node's certificate beside its own.
+/// Returns the additional host names for a node's certificate.
 fn names_of(node: &NodeSpec) -> Vec<&str> {
     let own = Some(node.address.host()).filter(|host| !LOCAL_NAMES.contains(host));
     LOCAL_NAMES.into_iter().chain(own).collect()

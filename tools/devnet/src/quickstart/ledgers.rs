@@ -14,7 +14,7 @@ use protos::{BlockNumber, SealedBlock};
 pub(super) enum LedgersError {
     #[error("{name}: {source}")]
     Connect { name: String, source: ConnectError },
-    #[error("cannot fetch blocks of {name}: {source}")]
+    #[error("cannot fetch blocks from {name}: {source}")]
     Deliver { name: String, source: DeliverError },
     #[error("the ledger of {name} ends before block {number}")]
     Short { name: String, number: BlockNumber },
@@ -24,14 +24,14 @@ pub(super) enum LedgersError {
         number: BlockNumber,
         source: VerifyError,
     },
-    #[error("block {number} of {name} differs from that of {first}: the channel has forked")]
+    #[error("block {number} differs between {name} and {first}: the channel has forked")]
     Fork {
         number: BlockNumber,
         name: String,
         first: String,
     },
     #[error(
-        "the ledger of {name} lacks {} acknowledged envelopes and has {} more than once",
+        "the ledger of {name} is missing {} acknowledged envelopes and contains {} duplicated envelopes",
         counted.missing,
         counted.repeated
     )]
@@ -45,8 +45,8 @@ struct Ledger<'a> {
     count: LedgerCounter<'a>,
 }
 
-/// Verifies every block up to `tip` on all nodes, and compares headers and data. Returns the count of the load's envelopes,
-/// which is the same on all.
+/// Verifies every block up to `tip` on all nodes, and compares headers and data. Returns the count of the load test's
+/// envelopes, which is the same on all nodes.
 pub(super) async fn compare(
     nodes: Vec<(String, Target)>,
     signer: &EnvelopeSigner,
@@ -127,7 +127,8 @@ impl<'a> Ledger<'a> {
             .inspect(|_| self.count.take(&block))
     }
 
-    /// Starts with the genesis block that all nodes joined with, so that another block 0 fails at the first link.
+    /// Verifies a block. Verification starts from the genesis block that all nodes joined with, so a ledger with a
+    /// different block 0 fails at the first hash link.
     fn verify(&mut self, block: &SealedBlock, genesis: &SealedBlock) -> Result<Block, VerifyError> {
         match &mut self.verifier {
             Some(verifier) => verifier.check(block)?,
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_bytes_in_other_entries_are_a_fork() {
+    fn different_entry_boundaries_are_a_fork() {
         let (whole, same_again, cut) = (block(&["ab", "c"]), block(&["ab", "c"]), block(&["a", "bc"]));
         check_equal(BlockNumber(3), &[("one", &whole), ("two", &same_again)]).unwrap();
         let error = check_equal(
@@ -162,7 +163,7 @@ mod tests {
         );
         assert_eq!(
             error.unwrap_err().to_string(),
-            "block 3 of three differs from that of one: the channel has forked"
+            "block 3 differs between three and one: the channel has forked"
         );
     }
 }

@@ -14,20 +14,20 @@ use crate::supervisor::{Event, RESTART_DELAY, Supervisor};
 use crate::{program, shell};
 
 pub(super) const SERVING: &str = "\nServing until Ctrl-C.";
-pub(super) const STOPPING: &str = "\nStopping. The same command goes on with the same chain.";
+pub(super) const STOPPING: &str = "\nStopping. Run the same command to resume this chain.";
 
 pub(super) fn folder(layout: &Layout) -> String {
     let what = if layout.is_new() {
-        "made: identities, genesis block, settings"
+        "created: identities, genesis block, settings"
     } else {
-        "found, and resumed"
+        "resuming the existing network"
     };
     format!("folder    {} ({what})", layout.folder().display())
 }
 
 pub(super) fn port_change(PortChange { from, to }: PortChange) -> String {
     format!(
-        "port      {from} is in use by another program; took {to} in its place (orderer.yaml and connection.json say so)"
+        "port      {from} is in use by another program; using {to} instead (updated orderer.yaml and connection.json)"
     )
 }
 
@@ -50,7 +50,7 @@ pub(super) fn channel(joined: bool, height: u64) -> String {
 
 pub(super) fn no_console(layout: &Layout, error: &io::Error) -> String {
     let (ordain, file) = (program::command("ordain"), shell::word(&layout.connection_file()));
-    format!("console   does not start: {error}; see why with {ordain} console -c {file}")
+    format!("console   failed to start: {error}; for details, run {ordain} console -c {file}")
 }
 
 pub(super) fn blocks(count: u64) -> String {
@@ -67,7 +67,7 @@ pub(super) fn progress(verb: &str, done: u64, all: u64) -> String {
 
 pub(super) fn killed(name: &str, term: Term, ordered: u64) -> String {
     format!(
-        "killed    {name}, which led in {term}, after {} envelopes (SIGKILL)",
+        "killed    {name}, the leader in {term}, after {} envelopes (SIGKILL)",
         HumanCount(ordered)
     )
 }
@@ -77,7 +77,7 @@ pub(super) fn elected(name: &str, term: Term, after: Duration) -> String {
 }
 
 pub(super) fn recovered(name: &str, process_id: Option<u32>) -> String {
-    format!("back      {name} serves again{}", process(process_id))
+    format!("restarted {name} is serving again{}", process(process_id))
 }
 
 fn process(id: Option<u32>) -> String {
@@ -87,27 +87,27 @@ fn process(id: Option<u32>) -> String {
 pub(super) fn node_event(event: &Event<'_>) -> String {
     match event {
         Event::Exited(UnexpectedExit { name, status, .. }) => format!(
-            "gone      {name} is gone ({status}); the others go on; it starts again in {} s",
+            "stopped   {name} exited ({status}); the other nodes continue; restarting it in {} s",
             RESTART_DELAY.as_secs()
         ),
         Event::Recovered { name, process_id } => recovered(name, *process_id),
         Event::GivenUp { name, reason, log } => {
             let log = log.map(|log| format!("\n{}", log_tail(log))).unwrap_or_default();
-            format!("down      {name} is not started again: {reason}. The others go on.{log}")
+            format!("down      {name} will not be restarted: {reason}. The other nodes continue.{log}")
         }
     }
 }
 
 fn log_tail(log: &LogTail) -> String {
     let lines: String = log.lines.iter().flat_map(|line| ["  ", line, "\n"]).collect();
-    format!("The end of {}:\n{lines}", log.file.display())
+    format!("Last lines of {}:\n{lines}", log.file.display())
 }
 
 pub(super) fn seconds(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
 }
 
-/// The error, the end of the node's log, and what to do next.
+/// Formats the error, the end of the node's log, and the next step.
 pub(super) fn failure(error: &QuickstartError) -> String {
     let mut parts = vec![format!("\norderer quickstart: {error}\n")];
     parts.extend(error.log().map(log_tail));
@@ -130,26 +130,26 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_left_down_is_told_with_its_log() {
+    fn abandoned_node_is_reported_with_log() {
         let text = node_event(&Event::GivenUp {
             name: "orderer1",
             reason: "it ended".into(),
             log: Some(&log()),
         });
-        let told = "down      orderer1 is not started again: it ended. The others go on.\nThe end of d/orderer.log:\n  \
+        let told = "down      orderer1 will not be restarted: it ended. The other nodes continue.\nLast lines of d/orderer.log:\n  \
                     one\n  two\n";
         assert_eq!(text, told);
     }
 
     #[test]
-    fn a_dead_node_is_told_with_its_log_and_what_to_do() {
+    fn dead_node_is_reported_with_log_and_advice() {
         let error = NodeError::from(UnexpectedExit {
             name: "orderer1".into(),
             status: "exit status: 2".into(),
             log: log(),
         });
         let text = failure(&error.into());
-        let begin = "\norderer quickstart: orderer1 died: exit status: 2\n\nThe end of d/orderer.log:\n  one\n  two\n\nWhat next: ";
+        let begin = "\norderer quickstart: orderer1 died: exit status: 2\n\nLast lines of d/orderer.log:\n  one\n  two\n\nWhat next: ";
         assert!(text.starts_with(begin), "{text}");
     }
 }

@@ -19,13 +19,13 @@ use crate::{program, shell};
 pub(super) struct Summary {
     load: Option<LoadResult>,
     height: u64,
-    /// For clusters.
+    /// The status table of a cluster.
     table: Vec<String>,
     folder: PathBuf,
     connection: PathBuf,
     endpoints: Vec<Endpoint>,
     ordain: String,
-    /// Starts the nodes again, if this run ends.
+    /// The command that restarts the nodes, if this run exits.
     serve: Option<String>,
 }
 
@@ -37,7 +37,7 @@ struct Endpoint {
 }
 
 impl Summary {
-    /// `height` is that of the chain; `status` is for clusters.
+    /// `height` is the chain height. `status` applies only to clusters.
     pub(super) fn new(
         arguments: &Arguments,
         layout: &Layout,
@@ -87,7 +87,7 @@ impl Summary {
 
     fn result(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.load {
-            None => writeln!(f, "\nNo load was asked for.\n")?,
+            None => writeln!(f, "\nNo load test was requested.\n")?,
             Some(load) => {
                 verified(&load.report, f)?;
                 if let Some(counted) = load.ledgers {
@@ -111,21 +111,22 @@ impl Summary {
             let sent = HumanCount(load.sent);
             writeln!(
                 f,
-                "All {sent} envelopes stand exactly once in the ledger of each of the {nodes} nodes, and headers and\n\
-                 data of all {all} are equal there.\n"
+                "All {sent} envelopes appear exactly once in the ledger of each of the {nodes} nodes, and \
+                 the headers and\ndata of all {all} are identical.\n"
             )
         } else {
             let (once, none) = (HumanCount(counted.once), HumanCount(load.sent - counted.once));
             writeln!(
                 f,
-                "The ledger of each of the {nodes} nodes holds {once} envelopes, each exactly once; {none} that were \
-                 never\nacknowledged are in none. Headers and data of all {all} are equal.\n"
+                "The ledger of each of the {nodes} nodes contains {once} envelopes, each exactly once; \
+                 {none} unacknowledged\nenvelopes are not in any ledger. The headers and data of all {all} \
+                 are identical.\n"
             )
         }
     }
 
     fn places(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\nWhere things are\n")?;
+        writeln!(f, "\nAddresses and files\n")?;
         if let [
             Endpoint {
                 general, admin, log, ..
@@ -149,12 +150,12 @@ impl Summary {
         }
         writeln!(
             f,
-            "  connection    {} (what clients need)",
+            "  connection    {} (connection file for clients)",
             self.connection.display()
         )?;
         writeln!(
             f,
-            "  everything    {} (settings, identities, blocks; remove it to begin anew)",
+            "  folder        {} (settings, identities, blocks; remove it to start over)",
             self.folder.display()
         )
     }
@@ -165,24 +166,24 @@ impl Summary {
         match &self.serve {
             Some(serve) => write!(
                 f,
-                "\nTry next\n\n  # serve; the rest in another terminal meanwhile\n  {serve}\n"
+                "\nTry next\n\n  # start the nodes, then run the other commands in another terminal\n  {serve}\n"
             )?,
-            None => writeln!(f, "\nTry next, in another terminal while the node serves")?,
+            None => writeln!(f, "\nTry next, in another terminal while the node is running")?,
         }
         write!(
             f,
             "
-  # order something of your own, and read it back
+  # submit your own data and read it back
   echo hello | {ordain} broadcast -c {file} --acknowledge committed
   {ordain} deliver -c {file} --from newest
 
-  # ask the node about the channel
+  # show channel information
   {ordain} channel info {CHANNEL} -c {file}
 
-  # see how everything stands
+  # show the status of the network
   {ordain} status -c {file}
 
-  # measure
+  # run a benchmark
   {ordain} bench -c {file} -n 20000"
         )
     }
@@ -193,7 +194,7 @@ fn verified(load: &LoadReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     writeln!(
         f,
         "\nAll {envelopes} acknowledged envelopes came back exactly once, in {blocks}. Each block's hashes, its\nlink \
-         to the one before, and its signature were verified.\n"
+         to the previous block, and its signature were verified.\n"
     )
 }
 
@@ -211,7 +212,7 @@ fn describe_failover(
     let succeeded = seconds(failover.elected_after);
     writeln!(
         f,
-        "{name} was killed while it led in {}. {successor} led in {term} after {succeeded};",
+        "{name} was killed while it was the leader in {}. {successor} became leader in {term} after {succeeded};",
         failover.leader.term
     )?;
     let (back, healed) = (
@@ -221,8 +222,8 @@ fn describe_failover(
     let (resent, open) = (HumanCount(load.report.resent), HumanCount(load.report.unanswered));
     writeln!(
         f,
-        "{name} served again after {back}, and had caught up when the load was over ({healed}). Of what\nwas \
-         unanswered when it died, {open} envelopes were in blocks, and {resent} in none: those were sent again.\n"
+        "{name} was ready again after {back}, and had caught up when the test finished ({healed}). Of the \
+         envelopes\nin flight when it died, {open} were in blocks, and {resent} were lost and sent again.\n"
     )
 }
 
@@ -233,8 +234,8 @@ fn measured(load: &LoadReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let Latency { p50_ms, p99_ms, .. } = load.delivery;
     writeln!(
         f,
-        "  latency       p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, from sending an envelope to having its block, at \
-         full load"
+        "  latency       p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, from sending an envelope to receiving its \
+         block, at full load"
     )
 }
 
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fall_of_the_leader_is_told_with_what_became_of_every_envelope() {
+    fn failover_summary_accounts_for_every_envelope() {
         let report = LoadReport {
             acknowledged: 4950,
             unanswered: 50,
@@ -342,10 +343,10 @@ mod tests {
             ..load_result(report)
         }));
         for part in [
-            "All 5,000 envelopes stand exactly once in the ledger of each",
-            "data of all 1,011 blocks are equal there",
-            "orderer2 was killed while it led in view 4. orderer3 led in view 5 after 1.31 s",
-            "50 envelopes were in blocks, and 7 in none: those were sent again",
+            "All 5,000 envelopes appear exactly once in the ledger of each",
+            "data of all 1,011 blocks are identical",
+            "orderer2 was killed while it was the leader in view 4. orderer3 became leader in view 5 after 1.31 s",
+            "50 were in blocks, and 7 were lost and sent again",
         ] {
             assert!(text.contains(part), "{part} is not in:\n{text}");
         }
@@ -353,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn the_summary_says_what_was_measured_and_where_things_are() {
+    fn summary_lists_measurements_and_locations() {
         let text = summary(Some(load_result(load_report())));
         for part in [
             "All 5,000 acknowledged envelopes came back exactly once, in 10 blocks",
@@ -370,9 +371,9 @@ mod tests {
     }
 
     #[test]
-    fn without_a_load_nothing_is_said_to_be_measured() {
+    fn summary_without_load_has_no_measurements() {
         let text = summary(None);
-        assert!(text.contains("No load was asked for"), "{text}");
+        assert!(text.contains("No load test was requested"), "{text}");
         assert!(!text.contains("throughput"), "{text}");
     }
 }

@@ -50,7 +50,7 @@ impl Terminal {
     }
 
     pub(super) fn print(&self, text: &str) {
-        // The nodes go on if standard output is closed.
+        // The nodes keep running if standard output is closed.
         let print = || drop(output::step(text));
         match &self.bars {
             Some(bars) => bars.suspend(print),
@@ -116,7 +116,7 @@ fn new_line() -> ProgressBar {
     line
 }
 
-/// Redrawn in place, and removed when dropped.
+/// A view that is redrawn in place and removed when dropped.
 pub(super) struct LiveView {
     bars: Vec<ProgressBar>,
     finish: Option<oneshot::Sender<()>>,
@@ -155,18 +155,18 @@ async fn redraw_table(lines: Vec<ProgressBar>, mut status: watch::Receiver<Clust
     }
 }
 
-/// Prints a new leader and nodes that come and go at once, heights at intervals.
+/// Prints leader and availability changes immediately, and heights periodically.
 async fn print_changes(terminal: Terminal, mut status: watch::Receiver<ClusterStatus>) {
     let has_leader = status.wait_for(|status| status.leader().is_some());
-    let mut goes_on = has_leader.await.is_ok();
-    while goes_on {
+    let mut is_running = has_leader.await.is_ok();
+    while is_running {
         let now = status.borrow_and_update().clone();
         terminal.print(&table::line(&now));
         let is_urgent = |status: &ClusterStatus| table::leader_and_up(status) != table::leader_and_up(&now);
         let urgent = timeout(LINE_INTERVAL, status.wait_for(is_urgent)).await;
         let urgent = urgent.map(|changed| changed.is_ok());
-        goes_on = match urgent {
-            Ok(goes_on) => goes_on,
+        is_running = match urgent {
+            Ok(is_running) => is_running,
             Err(_) => status.wait_for(|status| *status != now).await.is_ok(),
         };
     }
@@ -187,7 +187,7 @@ impl ProgressView {
             LINE_INTERVAL
         });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks.tick().await; // the first one comes at once
+        ticks.tick().await; // the first tick completes immediately
         loop {
             tokio::select! {
                 _ = &mut finished => break,

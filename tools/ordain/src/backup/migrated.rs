@@ -1,5 +1,5 @@
-//! Keeps forged blocks out of the copy of a channel that has migrated to BFT. The blocks before the migration have one signature,
-//! which any member can make.
+//! Keeps forged blocks out of the copy of a channel that has migrated to BFT. Blocks before the migration carry a
+//! single signature, which any member can produce.
 
 use protos::SealedBlock;
 use sdk::{Blocks, Client};
@@ -7,7 +7,7 @@ use sdk::{Blocks, Client};
 use crate::Failure;
 use crate::connect::Wait;
 
-/// The blocks of the channel as the `sdk` proves them, from any orderer.
+/// The channel's blocks from any orderer, verified by the `sdk`.
 pub(super) enum ProvenBlocks {
     Unopened(Client),
     Open(Blocks),
@@ -16,7 +16,7 @@ pub(super) enum ProvenBlocks {
 }
 
 impl ProvenBlocks {
-    /// Checks that `block` is the channel's. Calls must be for consecutive blocks.
+    /// Checks that `block` belongs to the channel. Must be called for consecutive blocks.
     pub(super) async fn check(&mut self, block: &SealedBlock) -> Result<(), Failure> {
         let number = block.number();
         let next = async {
@@ -35,14 +35,14 @@ impl ProvenBlocks {
             }
         };
         if Wait::default()
-            .until(format_args!("the proof of block {number}"), next)
+            .until(format_args!("verification of block {number}"), next)
             .await??
         {
             return Ok(());
         }
         Err(Failure::new(format!(
-            "block {number} of this node is not part of the chain that a quorum has signed"
+            "block {number} from this node is not part of the chain signed by a quorum"
         ))
-        .hint("the node is faulty; name another one with --orderer"))
+        .hint("the node is faulty; select another one with --orderer"))
     }
 }

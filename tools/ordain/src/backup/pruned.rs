@@ -1,22 +1,20 @@
 //! Copies from a node that has pruned the channel.
 
-use client::deliver::{DeliverError, Position, Seek};
+use client::deliver::{Position, Resume, Seek};
 use client::verify::ChainVerifier;
-use protos::wire::common::Status;
 use protos::{BlockNumber, SealedBlock, block};
+use sdk::blocks::{ReadError, ReadErrors};
 
-use super::{Node, check_genesis};
+use super::{Nodes, check_genesis};
 use crate::Failure;
+use crate::connect::unreachable;
 
-/// A node that serves so many blocks in a row serves all behind them. Of the pruned ones it has only some.
+/// A node that serves this many consecutive blocks serves all later ones too. Pruning keeps only isolated blocks.
 const ROW_BLOCKS: u64 = 64;
 
-fn is_not_found(error: &DeliverError) -> bool {
-    matches!(error, DeliverError::Refused { status } if *status == Status::NotFound as i32)
-}
-
-impl Node {
-    /// All config blocks up to `newest`, each verified under the one before it. No node prunes the blocks that this takes.
+impl Nodes {
+    /// Returns all config blocks up to `newest`, each verified against its predecessor. Nodes never prune the blocks
+    /// needed for this.
     pub(super) async fn configs(
         &self,
         newest: &SealedBlock,
@@ -39,56 +37,67 @@ impl Node {
         Ok(configs)
     }
 
-    /// The failure for `error`, which the request for block `wanted` has met. Names the first block that the node serves.
-    pub(super) async fn explain(
-        &self,
-        error: DeliverError,
-        wanted: BlockNumber,
-        newest: BlockNumber,
-    ) -> Failure {
-        if !is_not_found(&error) {
-            return error.into();
-        }
-        let (mut missing, mut first) = (wanted.0, newest.0);
-        while missing + 1 < first {
-            let middle = missing + (first - missing) / 2;
-            match self.serves(middle, newest.0.min(middle + ROW_BLOCKS)).await {
-                Ok(()) => first = middle,
-                Err(error) if is_not_found(&error) => missing = middle,
-                Err(error) => return error.into(),
-            }
-        }
+    /// Builds the error for a block that no node delivers. If the block is pruned, the error names the first available
+    /// block.
+    pub(super) async fn explain(&self, errors: ReadErrors, position: Position) -> Failure {
+        let (Some((node, _)), Position::Number(wanted)) =
+            (errors.first().filter(|(_, error)| error.is_not_found()), position)
+        else {
+            return unreachable(errors.into_iter().map(|(_, error)| error).collect());
+        };
+        let first = match self.first_served(*node, wanted.0).await {
+            Ok(first) => first,
+            Err(error) => return error.into(),
+        };
         let what = format!(
-            "{} has pruned block {wanted} and cannot read it from an archive; it serves the blocks from {first} on",
-            self.name
+            "{} has pruned block {wanted} and cannot read it from an archive; its first available block is {first}",
+            self.source.address(*node)
         );
         Failure::new(what).hint(format!(
-            "name a node that has them with --orderer beside -c, or begin a copy under another name with --from {first}"
+            "select a node that has the blocks with -c and --orderer, or start a new backup in a different \
+             file with --from {first}"
         ))
     }
 
-    async fn serves(&self, first: u64, last: u64) -> Result<(), DeliverError> {
+    /// The first block after `missing` from which `node` serves all blocks.
+    async fn first_served(&self, node: usize, mut missing: u64) -> Result<u64, ReadError> {
+        let newest = self.source.tip(node).await?.height.saturating_sub(1);
+        let mut first = newest;
+        while missing + 1 < first {
+            let middle = missing + (first - missing) / 2;
+            match self.serves(node, middle, newest.min(middle + ROW_BLOCKS)).await {
+                Ok(()) => first = middle,
+                Err(error) if error.is_not_found() => missing = middle,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(first)
+    }
+
+    async fn serves(&self, node: usize, first: u64, last: u64) -> Result<(), ReadError> {
         let [first, last] = [first, last].map(|number| Position::Number(BlockNumber(number)));
-        let mut stream = self.stream(Seek {
+        let seek = Seek {
             headers_only: true,
+            best_effort: true,
             ..Seek::range(first, last)
-        });
+        };
+        let mut stream = self.source.reader(node).await?.stream(seek, Resume::default());
         while stream.next().await?.is_some() {}
         Ok(())
     }
 }
 
-/// Never above its own number, whatever the block says: so a walk back ends.
+/// Returns the last config index, capped at the block's own number so that a backward walk terminates.
 fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {
     let named = block::last_config(&sealed.decode().map_err(Failure::new)?);
     Ok(named.map_err(Failure::new)?.min(sealed.number()))
 }
 
-/// Only its hash is needed, and it may be large.
+/// Drops the block's data, which may be large; only the hash is needed.
 fn without_data(sealed: &SealedBlock) -> Result<SealedBlock, Failure> {
     let mut block = sealed.decode().map_err(Failure::new)?;
     block.data = None;
     let bytes = SealedBlock::seal(&block).map_err(Failure::new)?.bytes().clone();
-    // Read anew, since the header still shares the memory of the whole block.
+    // Parse again, because the header still shares the buffer of the whole block.
     SealedBlock::from_bytes(bytes).map_err(Failure::new)
 }

@@ -27,7 +27,7 @@ impl KeyArg {
     }
 }
 
-/// An identity, and its files for messages.
+/// An identity, with its file paths for error messages.
 struct ListedIdentity<'a> {
     files: &'a IdentityFiles,
     identity: Arc<SigningIdentity>,
@@ -39,7 +39,7 @@ impl ListedIdentity<'_> {
     }
 }
 
-/// A signer for each channel and key type, in the order of their turns.
+/// Returns a signer for each channel and key type, in round-robin order.
 pub(super) fn signers(
     connection: &ConnectionFile,
     keys: &[KeyArg],
@@ -59,7 +59,7 @@ fn parse(channel: &str) -> Result<ChannelId, Failure> {
     ChannelId::parse(channel).map_err(|error| Failure::usage(format!("channel {channel:?}: {error}")))
 }
 
-/// Without requested key types, the default identity of the connection file.
+/// Returns the identities with the requested key types, or the connection file's default identity if `keys` is empty.
 fn chosen(connection: &ConnectionFile, keys: &[KeyArg]) -> Result<Vec<Arc<SigningIdentity>>, Failure> {
     if keys.is_empty() {
         return Ok(vec![Arc::new(connection.signing_identity()?)]);
@@ -85,11 +85,11 @@ fn no_such_key(key: KeyArg, listed: &[ListedIdentity<'_>]) -> Failure {
     });
     let at_hand = at_hand.collect::<Vec<_>>().join(", ");
     Failure::usage(format!(
-        "there is no identity with a key of type {:?}, only {at_hand}",
+        "no identity has a key of type {:?}; available: {at_hand}",
         key.algorithm()
     ))
     .hint(
-        "name one with --msp and --msp-id, or list it under \"identities\" in the connection file (orderer \
-         quickstart creates both types in a new folder)",
+        "specify an identity of that type with --msp and --msp-id, or list it under \"identities\" in the \
+         connection file (orderer quickstart creates both types in a new folder)",
     )
 }

@@ -26,32 +26,32 @@ use identities::KeyArg;
 /// Each stream has its own connection.
 const STREAMS_MAX: u64 = 1000;
 const IN_FLIGHT_MAX: u64 = 1_000_000;
-/// Default number of unanswered envelopes on a stream.
+/// Default number of in-flight envelopes per stream.
 const IN_FLIGHT: usize = 1000;
-/// Default number of unanswered envelopes on a connection with one stream for each envelope.
+/// Default number of in-flight envelopes per connection with `--one-by-one`.
 const IN_FLIGHT_ONE_BY_ONE: usize = 32;
-/// Default number of connections for such streams.
+/// Default number of connections with `--one-by-one`.
 const CONNECTIONS: usize = 4;
 /// No node accepts larger messages.
 const PAYLOAD_BYTES_MAX: u64 = 100 << 20;
 
-/// Measure channels, and check that every acknowledged envelope is delivered exactly once.
+/// Benchmark channels, and check that every acknowledged envelope is delivered exactly once.
 ///
-/// Signs all envelopes first, sends them on several streams, follows the blocks of each channel, and looks for every
-/// acknowledged envelope in them, byte by byte. Prints throughput and the latency until the envelope's block arrives;
-/// into a file or a pipe also one line of JSON. Latencies are measured from the moment of sending; with --rate from the
-/// moment at which the envelope was due, so that waiting for a stalled node is included.
+/// Signs all envelopes first, sends them on several streams, follows each channel's blocks, and checks that they
+/// contain every acknowledged envelope, byte for byte. Prints throughput and the latency until the envelope's block
+/// arrives, plus one line of JSON if the output is a file or pipe. Latency is measured from the send time, or with
+/// --rate from the scheduled time, so that it includes waiting for a stalled node.
 ///
-/// Signed envelopes are kept in memory until they are sent: about 2.1 KiB each with the usual payload of 1 KiB, 106 MB
-/// for 50,000 (--memory sets the limit). The load uses the processor too: on the node's machine the numbers are those of
-/// both together.
+/// Signed envelopes are kept in memory until they are sent: about 2.1 KiB each with the default payload of 1 KiB, 106
+/// MB for 50,000 (--memory sets the limit). The load generator also uses CPU: on the node's machine, it competes with
+/// the node.
 ///
 /// On BFT channels each envelope goes to all orderers, and is acknowledged once a quorum has accepted it.
 ///
-/// With --one-by-one each envelope has a stream of its own, as with Fabric's gateway; the streams share a few
-/// connections. That costs a node several times as much as long streams.
+/// With --one-by-one, each envelope uses its own stream, as with Fabric's gateway, and the streams share a few
+/// connections. This is several times more expensive for a node than persistent streams.
 ///
-/// With --read nothing is sent: the command reads existing chains from block 0 on, and measures that.
+/// With --read, nothing is sent: the command measures how fast existing chains can be read, starting at block 0.
 ///
 /// Ctrl-C stops sending, waits for the envelopes in flight, and reports on them.
 #[derive(Debug, clap::Args)]
@@ -62,48 +62,51 @@ const PAYLOAD_BYTES_MAX: u64 = 100 << 20;
   ordain bench -c connection.json --key p256 --channel one --channel two
   ordain bench -c connection.json --payload 16384 -n 20000             large envelopes
   ordain bench -c connection.json --one-by-one --connections 4 --in-flight 32 --pid \"$(pgrep -xo orderer)\"
-  ordain bench -c connection.json --read --no-verify                   how fast blocks are delivered
+  ordain bench -c connection.json --read --no-verify                   block delivery speed
 
-Exit status: 0 every acknowledged envelope was delivered exactly once; 1 an envelope is missing or duplicated, was refused,
-or something else failed; 2 invalid command line; 130 after Ctrl-C.")]
+Exit status: 0 if every acknowledged envelope was delivered exactly once; 1 if an envelope was lost, duplicated or
+rejected, or another error occurred; 2 if the command line is invalid; 130 after Ctrl-C.")]
 pub(super) struct Args {
-    /// Number of envelopes to send, over all streams and channels.
+    /// Total number of envelopes to send across all streams and channels.
     #[arg(short = 'n', long, value_name = "N", default_value_t = 50_000, value_parser = between::<usize>(1, u64::from(u32::MAX)))]
     envelopes: usize,
-    /// Bytes of random data in each.
+    /// Bytes of random data per envelope.
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = between::<usize>(0, PAYLOAD_BYTES_MAX))]
     payload: usize,
-    /// Broadcast streams, each on its own connection, spread over all orderers.
+    /// Number of broadcast streams, each on its own connection, distributed across all orderers.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = between::<usize>(1, STREAMS_MAX))]
     streams: usize,
     /// Open a stream for each envelope, as Fabric's gateway does.
     #[arg(long, conflicts_with = "streams")]
     one_by_one: bool,
-    /// With --one-by-one: connections that the streams share, spread over all orderers [default: 4].
+    /// Number of connections shared by the streams with --one-by-one, distributed across all orderers [default: 4].
     #[arg(long, value_name = "N", requires = "one_by_one", value_parser = between::<usize>(1, STREAMS_MAX))]
     connections: Option<usize>,
-    /// How many envelopes of a stream may be unanswered, or of a connection with --one-by-one [default: 1000, or 32].
+    /// Maximum number of in-flight envelopes per stream, or per connection with --one-by-one [default: 1000, or 32 with
+    /// --one-by-one].
     #[arg(long, value_name = "N", value_parser = between::<usize>(1, IN_FLIGHT_MAX))]
     in_flight: Option<usize>,
-    /// Process id of the node, if it runs on this machine: the report then has the processor time that it used.
+    /// Process id of the node, if it runs on this machine; adds its CPU time to the report.
     #[arg(long, value_name = "PID")]
     pid: Option<u32>,
     /// When to acknowledge an envelope [default: the node's setting].
     #[arg(long, value_enum)]
     acknowledge: Option<AcknowledgeArg>,
-    /// Envelopes per second over all streams; as fast as they are answered if not given.
+    /// Total envelopes per second across all streams; unlimited by default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
-    /// Type of the signing key; the connection file must list an identity with it. Several are used in turn.
+    /// Type of the signing key; the connection file must list an identity with this key type. If several types are
+    /// specified, they are used in turn.
     #[arg(long, value_enum, value_delimiter = ',')]
     key: Vec<KeyArg>,
-    /// Channel [default: that of the connection file]. May be repeated: envelopes are spread over all.
+    /// Channel to benchmark [default: the connection file's channel]. May be repeated to distribute envelopes across
+    /// several channels.
     #[arg(long, value_name = "NAME")]
     channel: Vec<String>,
-    /// How long to wait for another answer, or another block, while some are missing.
+    /// How long to wait for the next outstanding response or block.
     #[arg(long, value_name = "TIME", default_value = "30s", visible_alias = "timeout", value_parser = duration)]
     patience: Duration,
-    /// Memory for signed envelopes, in MiB.
+    /// Memory limit for signed envelopes, in MiB.
     #[arg(long, value_name = "MIB", default_value_t = load::MEMORY_BYTES_MAX >> 20, value_parser = between::<u64>(1, 1 << 30))]
     memory: u64,
     /// Read the channels instead of writing to them.
@@ -112,7 +115,7 @@ pub(super) struct Args {
     /// With --read: do not verify links, hashes and signatures.
     #[arg(long, requires = "read")]
     no_verify: bool,
-    /// Print only the line of JSON, also on a terminal.
+    /// Print only the JSON line, even on a terminal.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -159,13 +162,13 @@ impl Args {
         self.print_report(&report, || verdict(&report))
     }
 
-    /// Before a long run, not after it.
+    /// Validates `--pid` up front, so that a long run is not wasted.
     fn check_pid(&self) -> Result<(), Failure> {
         match self.pid {
             Some(pid) if load::cpu_time(pid).is_none() => {
                 let failure = Failure::usage(format!("--pid: there is no process {pid} on this machine"));
                 Err(failure.hint(
-                    "pgrep orderer shows the node's process id; leave --pid out if the node runs elsewhere",
+                    "run pgrep orderer to find the node's process id; omit --pid if the node runs on another machine",
                 ))
             }
             _ => Ok(()),
@@ -206,7 +209,7 @@ impl Args {
     ) -> Result<ReadReport, Failure> {
         let mut targets = connection.targets()?;
         let Some(signer) = signers.first() else {
-            return Err(Failure::usage("no channel is given"));
+            return Err(Failure::usage("no channel specified"));
         };
         let reached = connect_to_read(&targets, signer).await?;
         let target = targets.swap_remove(reached.place);
@@ -227,7 +230,7 @@ impl Args {
                 None => report,
             });
         }
-        reports.ok_or_else(|| Failure::usage("no channel is given"))
+        reports.ok_or_else(|| Failure::usage("no channel specified"))
     }
 
     /// The genesis block in the connection file belongs to the file's channel only.
@@ -255,7 +258,7 @@ impl Args {
         if !self.json {
             output::line(report)?;
         }
-        // In a file or a pipe the line is for programs.
+        // Scripts that read a file or pipe expect the JSON line.
         if self.json || !std::io::stdout().is_terminal() {
             output::json(report)?;
         }
@@ -271,7 +274,7 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
         if report.interrupted && report.failures.is_empty() {
             return Err(stop::interrupted());
         }
-        return Err(Failure::new("not everything was acknowledged and delivered").hint(reasons(report)));
+        return Err(Failure::new("not all envelopes were acknowledged and delivered").hint(reasons(report)));
     }
     if report.duplicated == 0 && !report.read_to_tip {
         return Err(Failure::new(format!(
@@ -279,22 +282,27 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
             report.missing,
             report.failures.join("; ")
         ))
-        .hint("they may or may not be lost; when the node is back, ordain deliver shows its blocks"));
+        .hint(
+            "the envelopes may have been lost; once the node is available again, check its blocks with ordain deliver",
+        ));
     }
     let failure = Failure::new(format!(
         "{} acknowledged envelopes are missing, {} were delivered twice",
         report.missing, report.duplicated
     ));
     if report.acknowledge == Acknowledge::Committed.as_str() {
-        return Err(failure.hint("keep the node's data folder and log: this must never happen"));
+        return Err(
+            failure.hint("this should never happen; keep the node's data folder and log for investigation")
+        );
     }
-    Err(failure
-        .hint("if the node was killed: only --acknowledge committed promises that an envelope outlives that"))
+    Err(failure.hint(
+        "the node may have been killed; only --acknowledge committed guarantees that an envelope survives a crash",
+    ))
 }
 
 fn reasons(report: &LoadReport) -> String {
     match report.failures.first() {
-        Some(first) => format!("the first reason was: {first}"),
-        None => "look at the node's log".to_owned(),
+        Some(first) => format!("first error: {first}"),
+        None => "check the node's log".to_owned(),
     }
 }

@@ -1,4 +1,4 @@
-//! Arguments that the commands of `ordain channel` share. The flags of osnadmin work as well.
+//! Arguments shared by the `ordain channel` subcommands. The flags of osnadmin are also accepted.
 
 use std::path::PathBuf;
 
@@ -16,7 +16,7 @@ pub(super) struct ChannelArgs {
     /// Name of the channel.
     #[arg(value_parser = |text: &str| ChannelId::parse(text))]
     channel: Option<ChannelId>,
-    /// Name of the channel, instead of the argument.
+    /// Name of the channel, as an alternative to the CHANNEL argument.
     #[arg(
         long = "channel",
         alias = "channelID",
@@ -31,11 +31,12 @@ impl ChannelArgs {
     pub(super) fn id(self) -> Result<ChannelId, Failure> {
         let given = self.channel.or(self.channel_id);
         given.ok_or_else(|| {
-            Failure::usage("no channel is given").hint("name it as the argument CHANNEL, or with --channel")
+            Failure::usage("no channel specified").hint("pass it as the CHANNEL argument or with --channel")
         })
     }
 
-    /// Defaults to the channel of the connection file. Not for commands that delete blocks.
+    /// Returns the specified channel, or else the channel of the connection file. Commands that delete blocks must not
+    /// use this default.
     pub(super) fn id_or_default(self, admin: &AdminArgs) -> Result<ChannelId, Failure> {
         admin.channel(self.channel.or(self.channel_id))
     }
@@ -44,15 +45,15 @@ impl ChannelArgs {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct AdminArgs {
-    /// Connection file (JSON) with the nodes' admin addresses [default: the file that `ORDAIN_CONNECTION` names, or
-    /// ./connection.json, unless --admin is an address that it does not list].
+    /// Connection file (JSON) with the nodes' admin addresses [default: the file specified by `ORDAIN_CONNECTION`, or
+    /// ./connection.json; the default is ignored if it does not list the --admin address].
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
-    /// Admin listener of one node.
+    /// Address of a single node's admin listener.
     #[arg(short, long, value_name = "HOST:PORT", alias = "orderer-address")]
     admin: Option<String>,
-    /// Print the node's answers as JSON, one object a line.
-    #[arg(long, help_heading = "Options", alias = "no-status")]
+    /// Print the node's responses as JSON, one object per line.
+    #[arg(long, help_heading = None, alias = "no-status")]
     pub(super) json: bool,
     #[command(flatten)]
     tls: TlsArgs,
@@ -62,25 +63,26 @@ impl AdminArgs {
     pub(super) fn file(&self) -> Result<Option<ConnectionFile>, Failure> {
         let file = connection_file(self.connection.as_deref(), self.admin.as_slice());
         file.map_err(|failure| match &self.connection {
-            Some(path) if !path.exists() && is_channel_name(path) => failure
-                .hint("-c names a connection file here; the channel is given as it is, or with --channelID"),
+            Some(path) if !path.exists() && is_channel_name(path) => failure.hint(
+                "in this command, -c specifies a connection file; pass the channel as an argument or with --channelID",
+            ),
             _ => failure,
         })
     }
 
-    /// The connection file for safety checks: the default one counts even if `--admin` names a node.
+    /// Returns the connection file for safety checks. The default file is used even if `--admin` specifies a node.
     pub(super) fn known_nodes(&self) -> Option<ConnectionFile> {
         connection_file(self.connection.as_deref(), &[]).ok().flatten()
     }
 
-    /// The `given` channel, or else that of the connection file.
+    /// Returns the `given` channel, or else the connection file's channel.
     pub(super) fn channel(&self, given: Option<ChannelId>) -> Result<ChannelId, Failure> {
         if let Some(channel) = given {
             return Ok(channel);
         }
         let file = self.file()?.ok_or_else(|| {
-            Failure::usage("no channel is given")
-                .hint("name it as the argument CHANNEL, or give a connection file with -c")
+            Failure::usage("no channel specified")
+                .hint("pass it as the CHANNEL argument, or specify a connection file with -c")
         })?;
         Ok(file.channel_id()?)
     }
@@ -116,19 +118,19 @@ impl AdminArgs {
             .is_some_and(|text| text.starts_with("https://"))
             && tls.is_none()
         {
-            return Err(Failure::usage("--ca is missing: whom to trust for https"));
+            return Err(Failure::usage("--ca is missing: https requires a CA certificate"));
         }
         Ok((file, self.admin, tls))
     }
 
-    /// As [`first`](Self::first), for a client of another kind.
+    /// Like [`first`](Self::first), but returns the address and TLS settings instead of a client.
     pub(super) async fn first_listener(self) -> Result<(Address, Option<ClientTls>), Failure> {
         let address = self.addresses()?.into_iter().next().ok_or_else(no_node)?;
         let (_, _, tls) = self.resolve().await?;
         Ok((address, tls.as_ref().map(TlsFiles::load).transpose()?))
     }
 
-    /// The chosen node, or all of the connection file.
+    /// Returns a client for the chosen node, or for every node in the connection file.
     pub(super) async fn clients(self) -> Result<Vec<AdminClient>, Failure> {
         let (file, admin, tls) = self.resolve().await?;
         if let Some(text) = admin {
@@ -144,7 +146,8 @@ impl AdminArgs {
         Ok(file.admins()?)
     }
 
-    /// The chosen node, or the first of the connection file that answers. Prints which one, unless it is the first.
+    /// Returns the chosen node, or the first responsive node in the connection file. Reports any fallback to a later
+    /// node.
     pub(super) async fn any(self) -> Result<AdminClient, Failure> {
         let clients = self.clients().await?;
         if let [only] = &clients[..] {
@@ -152,7 +155,7 @@ impl AdminArgs {
         }
         let mut errors = Vec::new();
         for client in clients {
-            let what = format!("an answer from {}", client.url());
+            let what = format!("a response from {}", client.url());
             let answer = Wait::default().until(what, client.list()).await?;
             if let Err(error @ AdminError::Transport { .. }) = answer {
                 errors.push(error);
@@ -166,20 +169,20 @@ impl AdminArgs {
         Err(unreachable(errors))
     }
 
-    /// The chosen node, or the first of the connection file, reachable or not: for commands that concern a single
-    /// node.
+    /// Returns the chosen node, or the first node in the connection file, whether or not it is reachable. Used by
+    /// commands that act on a single node.
     pub(super) async fn first(self) -> Result<AdminClient, Failure> {
         let first = self.clients().await?.into_iter().next();
-        first.ok_or_else(|| Failure::usage("no node is given"))
+        first.ok_or_else(|| Failure::usage("no node specified"))
     }
 }
 
 fn no_node() -> Failure {
-    Failure::usage("no node is given")
-        .hint("name its admin listener with --admin, or a connection file with -c")
+    Failure::usage("no node specified")
+        .hint("specify the node's admin address with --admin, or a connection file with -c")
 }
 
-/// Whether this may be a channel name, which is what `-c` takes in osnadmin.
+/// Whether `path` looks like a channel name, which osnadmin expects after `-c`.
 fn is_channel_name(path: &std::path::Path) -> bool {
     path.extension().is_none() && path.to_str().is_some_and(|text| ChannelId::parse(text).is_ok())
 }

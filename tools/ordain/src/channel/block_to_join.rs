@@ -1,7 +1,8 @@
 //! Chooses the block that `ordain channel join` sends.
 //!
-//! A node fetches blocks from the addresses in the block that it joins with. If the consenters of a Raft channel have
-//! changed since, it may find none of them; and if that block lists only the node itself, it starts a second chain.
+//! A node fetches blocks from the addresses in its join block. If the consenters of a Raft channel have changed since
+//! that block, the node may not find any of them. If the block lists only the node itself, the node starts a second
+//! chain.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::{Failure, admin_tls};
 
-/// How long another node may delay a join.
+/// Timeout for querying other nodes before a join.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Addresses = BTreeSet<(String, u32)>;
@@ -27,7 +28,7 @@ type Addresses = BTreeSet<(String, u32)>;
 #[derive(Debug)]
 struct NewestConfig {
     block: SealedBlock,
-    /// None for BFT or an unreadable config.
+    /// The consenters' addresses, or `None` if the config is a BFT config or cannot be read.
     consenters: Option<Addresses>,
 }
 
@@ -57,8 +58,8 @@ async fn replacement(given: &Bytes, file: Option<ConnectionFile>) -> Option<Resu
     select(&known, &found, node_count).transpose()
 }
 
-/// The block to join with instead of one that lists `known`. The channel may have migrated to BFT, where up to f of the
-/// nodes are Byzantine: so f + 1 nodes must report the block, and none a BFT config.
+/// Selects a replacement for a join block that lists `known`. The channel may have migrated to BFT, where up to f nodes
+/// are Byzantine, so f + 1 nodes must report the block and none may report a BFT config.
 fn select(
     known: &Addresses,
     found: &[NewestConfig],
@@ -80,11 +81,12 @@ fn select(
         None => Ok(None),
         Some(config) if is_confirmed(config) => Ok(Some(config.block.clone())),
         Some(config) => Err(Failure::new(format!(
-            "cannot choose a block to join with: config block {} has other consenters, but fewer than {needed} of \
-             {node_count} nodes report it",
+            "cannot select a join block: config block {} has a different consenter set, but fewer than \
+             {needed} of {node_count} nodes report it",
             config.block.number()
         ))
-        .hint("start more nodes, or get the block from a node that you trust with ordain channel fetch CHANNEL config, and pass it with --block")),
+        .hint("start more nodes, or fetch the block from a trusted node with ordain channel fetch CHANNEL config, \
+             and pass it with --block")),
     }
 }
 
@@ -93,7 +95,7 @@ async fn admins(file: ConnectionFile) -> Option<Vec<AdminClient>> {
     ConnectionFile { admin_tls, ..file }.admins().ok()
 }
 
-/// The node's newest config block, if its chain has `given` before that block.
+/// Returns the node's newest config block, if the node's chain contains `given` at an earlier position.
 async fn newer_config(node: AdminClient, channel: ChannelId, given: SealedBlock) -> Option<NewestConfig> {
     let newest = node.block(&channel, BlockChoice::Config).await.ok();
     let newest = newest.filter(|newest| newest.number() > given.number())?;
@@ -122,7 +124,8 @@ fn raft_consenters(block: &SealedBlock) -> Option<(ChannelId, Addresses)> {
     Some((config.channel_id().clone(), addresses.collect()))
 }
 
-/// Whether there are new consenters, and at most one known consenter remains: that may be the joining node.
+/// Whether there are new consenters and at most one known consenter remains. The remaining consenter may be the joining
+/// node itself.
 fn is_outdated(known: &Addresses, current: &Addresses) -> bool {
     !current.is_subset(known) && current.intersection(known).count() <= 1
 }
@@ -137,7 +140,7 @@ mod tests {
         ports.iter().map(|port| ("host".to_owned(), *port)).collect()
     }
 
-    /// The number of the block that replaces one of consenter 1 alone, if nodes report these blocks.
+    /// Returns the number of the block that replaces a join block listing only consenter 1, given these reports.
     fn selected(reports: &[(u64, Option<&[u32]>)], node_count: usize) -> Result<Option<u64>, Failure> {
         let report = |(number, ports): &(u64, Option<&[u32]>)| {
             let block = block::next(
@@ -173,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn block_is_outdated_without_two_known_consenters() {
+    fn block_is_outdated_without_two_known_consenters_left() {
         for (known, current, expected) in [
             (&[1][..], &[1][..], false),
             (&[], &[], false),

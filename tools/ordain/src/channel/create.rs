@@ -22,13 +22,13 @@ use crate::{Failure, admin_tls, membership, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Create a channel with the nodes and organisations of an existing one, and join all nodes.
+/// Create a channel with the nodes and organisations of an existing channel, and join all nodes to it.
 ///
-/// The new channel starts with a copy of the existing channel's current config: consenters, organisations, policies and batch
-/// settings. The command waits until the channel orders. Other commands then select it with --channel.
+/// The new channel starts with a copy of the existing channel's current config: consenters, organisations, policies and
+/// batch settings. The command waits until the channel is ready. Other commands then select it with --channel.
 ///
-/// The connection file must list all consenters, and all its nodes must be running. If the command is interrupted, run it again. For
-/// a channel with other members, use ordain genesis and ordain channel join.
+/// The connection file must list all consenters, and all listed nodes must be running. If the command is interrupted,
+/// run it again. To create a channel with different members, use ordain genesis and ordain channel join.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel create payments
@@ -43,10 +43,10 @@ pub(super) struct Args {
     /// File for the genesis block [default: CHANNEL.block].
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// How long to wait until the channel orders.
+    /// How long to wait for the channel to become ready.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = crate::genesis::duration)]
     timeout: Duration,
-    /// Connection file (JSON) with the nodes' admin listeners [default: the file that `ORDAIN_CONNECTION` names, or
+    /// Connection file (JSON) with the nodes' admin addresses [default: the file specified by `ORDAIN_CONNECTION`, or
     /// ./connection.json].
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
@@ -56,9 +56,9 @@ pub(super) struct Args {
 struct Node {
     address: String,
     admin: AdminClient,
-    /// Whether it is a consenter of the existing channel.
+    /// Whether the node is a consenter of the existing channel.
     is_consenter: bool,
-    /// Whether it has a channel with the new name.
+    /// Whether the node already has a channel with the new name.
     has_joined: bool,
 }
 
@@ -66,8 +66,8 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let channel = self.channel.id()?;
         let file = connection_file(self.connection.as_deref(), &[])?.ok_or_else(|| {
-            Failure::usage("no connection file is given")
-                .hint("run the command in the network's folder, or give -c FILE")
+            Failure::usage("no connection file specified")
+                .hint("run the command in the network's folder, or pass -c FILE")
         })?;
         let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
         let nodes = survey(&file, &source, &channel).await?;
@@ -99,7 +99,8 @@ impl Args {
     }
 }
 
-/// Fails if a node does not respond: it may already have a channel of this name, with another genesis block.
+/// Queries all nodes. Fails if a node does not respond, because that node may already have a channel of this name, with
+/// another genesis block.
 async fn survey(
     file: &ConnectionFile,
     source: &ChannelId,
@@ -115,7 +116,7 @@ async fn survey(
                 }
             };
             let response = answer(&admin, response).await;
-            response.map_err(|failure| failure.append("; all nodes of the connection file must be running"))
+            response.map_err(|failure| failure.append("; all nodes in the connection file must be running"))
         };
         let (existing, new) = (info(source).await?, info(channel).await?);
         nodes.push(Node {
@@ -128,7 +129,8 @@ async fn survey(
     Ok(nodes)
 }
 
-/// An unlisted consenter may already have a channel of this name, with another genesis block.
+/// Fails unless all consenters are listed, because an unlisted consenter may already have a channel of this name, with
+/// another genesis block.
 fn require_all_consenters(listed: usize, consenters: usize) -> Result<(), Failure> {
     if listed >= consenters {
         return Ok(());
@@ -150,21 +152,21 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
         blocks = config_blocks(nodes, source).await?;
     }
     let Some(first) = blocks.first() else {
-        return Err(
-            Failure::new(format!("no node of the connection file orders channel {source}"))
-                .hint("join it first with ordain channel join, or name another channel with --from"),
-        );
+        return Err(Failure::new(format!(
+            "no node in the connection file is ordering channel {source}"
+        ))
+        .hint("join the channel first with ordain channel join, or specify another channel with --from"));
     };
     if differ(&blocks) {
         return Err(
-            Failure::new(format!("the nodes report different configs of channel {source}"))
+            Failure::new(format!("the nodes report different configs for channel {source}"))
                 .hint("wait until ordain status shows no lag, and try again"),
         );
     }
     let config = verified_config(first)?;
     if config.orderer().consensus_type.state == ConsensusState::Maintenance {
         return Err(Failure::new(format!("channel {source} is in maintenance mode"))
-            .hint("end it with ordain config maintenance off, or name another channel with --from"));
+            .hint("disable maintenance mode with ordain config maintenance off, or specify another channel with --from"));
     }
     Ok(config)
 }
@@ -224,12 +226,13 @@ fn save(path: &Path, genesis: &SealedBlock, channel: &ChannelId) -> Result<(), F
             "{} exists and is not a block of channel {channel}",
             path.display()
         ))
-        .hint("name another file with --output"));
+        .hint("specify another file with --output"));
     }
     Ok(write_block(path, &genesis.decode()?)?)
 }
 
-/// Nodes are joined in order and the first refusal ends the command, so two concurrent runs cannot mix their genesis blocks.
+/// Nodes are joined in order and the first rejection stops the command, so two concurrent runs cannot mix their genesis
+/// blocks.
 async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failure> {
     let joined = answer(&node.admin, node.admin.join(genesis.bytes().clone())).await;
     joined.map(drop).map_err(|failure| {

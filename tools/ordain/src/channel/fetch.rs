@@ -16,29 +16,30 @@ use super::arguments::AdminArgs;
 
 /// Fetch one block of a channel from a node.
 ///
-/// The block is written as the node stores it, as a serialized common.Block: ordain block and ordain config read it, and
-/// another node can join with the newest config block. It is not verified; ordain deliver does that.
+/// The block is written exactly as the node stores it, as a serialized common.Block. It can be read with ordain block
+/// and ordain config, and another node can join with the newest config block. The block is not verified; use ordain
+/// deliver for that.
 ///
-/// The block comes from a node that orders the channel. If there is none, it comes from another consenter, with a warning that
-/// newer blocks may exist.
+/// The block is fetched from a node that is ordering the channel. If there is none, it is fetched from another
+/// consenter, with a warning that newer blocks may exist.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel fetch mychannel config -o mychannel_config.block --admin localhost:7053
   ordain channel fetch mychannel newest -o newest.block --admin localhost:7053 && ordain block newest.block
   ordain channel fetch 0 -o genesis.block -c connection.json
 
-Exit status: 0 when the block is written; 1 when no node has such a block or channel, or none responds.")]
+Exit status: 0 if the block was written; 1 if no node has the block or channel, or no node responds.")]
 pub(super) struct Args {
     /// Name of the channel; may be omitted [default: the channel of the connection file].
     #[arg(value_name = "CHANNEL")]
     first: Option<String>,
-    /// newest, oldest, config (the newest config block), or a number.
+    /// Block to fetch: newest, oldest, config (the newest config block), or a block number.
     #[arg(value_name = "BLOCK")]
     second: Option<String>,
-    /// Name of the channel, instead of the argument.
+    /// Name of the channel, as an alternative to the CHANNEL argument.
     #[arg(long, alias = "channelID", value_name = "NAME", conflicts_with = "second")]
     channel: Option<String>,
-    /// The block, as osnadmin takes it.
+    /// Block to fetch, in osnadmin's syntax.
     #[arg(
         short = 'b',
         long = "blockID",
@@ -47,7 +48,7 @@ pub(super) struct Args {
         conflicts_with = "second"
     )]
     block_id: Option<String>,
-    /// File to write, only on success; standard output if not given.
+    /// Output file, written only on success; defaults to standard output.
     #[arg(short, long, value_name = "FILE", alias = "outputfile", short_alias = 'f')]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -68,7 +69,7 @@ impl Args {
         };
         let block = block
             .parse()
-            .map_err(|error| Failure::usage(error).hint("the last argument is the BLOCK"))?;
+            .map_err(|error| Failure::usage(error).hint("the last argument must specify the block"))?;
         let (channel, json) = (self.admin.channel(channel)?, self.admin.json);
         let fetched = from_any(self.admin.clients().await?, &channel, block).await?;
         write(&fetched, self.output, json)
@@ -84,7 +85,8 @@ struct SavedBlock {
     bytes: usize,
 }
 
-/// Fetches a block from the first node that orders the channel, or else from the one with the most blocks that serves it.
+/// Fetches a block from the first node that orders the channel. If there is no such node, uses the node with the
+/// longest chain that serves the block.
 async fn from_any(
     nodes: Vec<AdminClient>,
     channel: &ChannelId,
@@ -112,7 +114,7 @@ async fn from_any(
                 }
                 if !info.is_ordering() && matches!(choice, BlockChoice::Newest | BlockChoice::Config) {
                     eprintln!(
-                        "{} does not order {channel} at the moment, nor does any other node: there may be newer blocks",
+                        "neither {} nor any other node is currently ordering {channel}: there may be newer blocks",
                         node.url()
                     );
                 }
@@ -121,19 +123,17 @@ async fn from_any(
             Err(error) => errors.push(error),
         }
     }
-    // What a node says of the channel explains more than that another one is down.
+    // A node's response about the channel is more informative than a connection error.
     errors.sort_by_key(|error| matches!(error, AdminError::Transport { .. }));
     Err(unreachable(errors))
 }
 
-/// Writes a block. Also prints which one it was, unless the block itself goes to standard output.
+/// Writes a block. Also prints the block number, unless the block itself is written to standard output.
 fn write(fetched: &SealedBlock, file: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let Some(path) = file else {
         if std::io::stdout().is_terminal() {
-            return Err(
-                Failure::usage("a block is not text, and standard output is a terminal")
-                    .hint("name a file with -o, or pipe it on"),
-            );
+            return Err(Failure::usage("cannot write a binary block to a terminal")
+                .hint("specify a file with -o, or redirect the output"));
         }
         return Output::to(None).write(fetched.bytes());
     };
@@ -151,7 +151,7 @@ fn write(fetched: &SealedBlock, file: Option<PathBuf>, json: bool) -> Result<(),
     }
     let kind = if config { "config block" } else { "block" };
     output::line(format!(
-        "{kind} {} of {} bytes is in {named}",
+        "wrote {kind} {} ({} bytes) to {named}",
         saved.number, saved.bytes
     ))
 }

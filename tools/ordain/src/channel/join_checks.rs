@@ -20,10 +20,10 @@ use tokio::time::timeout;
 use crate::connect::lists;
 use crate::{Failure, admin_tls, consenters, output};
 
-/// A node that does not respond within this time counts as one without the channel.
+/// A node that does not respond within this time is assumed not to have the channel.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-const NEW_BLOCK: &str = "correct the consenters, and make the block again with ordain genesis";
+const NEW_BLOCK: &str = "correct the consenters, and recreate the block with ordain genesis";
 
 /// Checks the join of the nodes `joining` with `block`. `file` lists the other known nodes.
 pub(super) async fn check(
@@ -33,7 +33,7 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     let block = protos::limits::decode::<Block>(block.clone()).ok();
     let genesis = block.filter(|block| block.header.as_ref().is_some_and(|header| header.number == 0));
-    // A later block belongs to a channel that orders, and the node reports an invalid one.
+    // A later block belongs to a working channel. The node itself reports invalid blocks.
     let Some(config) = genesis.and_then(|block| Bundle::from_block(&block).ok()) else {
         return Ok(());
     };
@@ -55,13 +55,16 @@ async fn check_solo(
     let channel = config.channel_id();
     let refusal = |what: String| {
         Failure::new(format!(
-            "{channel} is a solo channel, {what}: each node would order a chain of its own"
+            "{channel} is a solo channel, {what}: each node would order a separate chain"
         ))
     };
     if joining.len() > 1 {
-        return Err(refusal(format!("and {} nodes are to join it", joining.len())).hint(
-            "for several nodes make the block with ordain genesis --consensus etcdraft; for one, name it with -c and --admin",
-        ));
+        return Err(
+            refusal(format!("and {} nodes would join it", joining.len())).hint(
+                "to use several nodes, create the block with ordain genesis --consensus etcdraft; to join a \
+                 single node, select it with -c and --admin",
+            ),
+        );
     }
     // The node itself reports that it has the channel.
     let Some(file) = file.filter(|_| !joining.is_empty()) else {
@@ -75,9 +78,9 @@ async fn check_solo(
         None => serving_endpoint(config, file).await,
     };
     holder.map_or(Ok(()), |holder| {
-        Err(refusal(format!("and {holder} has it already")).hint(
-            "to add nodes, run ordain config migrate-to-raft, and let them join with the newest config block (ordain channel \
-             fetch CHANNEL config)",
+        Err(refusal(format!("and {holder} has already joined it")).hint(
+            "to add nodes, run ordain config migrate-to-raft, then join them with the newest config block \
+             (ordain channel fetch CHANNEL config)",
         ))
     })
 }
@@ -94,7 +97,8 @@ fn check_identities(config: &Bundle) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Only for a new channel: the nodes of an existing one may have rotated their keys since its genesis block.
+/// Checks the consenters' keys against the running nodes. Applies only to a new channel, because the nodes of an
+/// existing channel may have rotated their keys since the genesis block.
 async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failure> {
     let nodes = consenters::ask_admin_listeners(file).await;
     warn_of_other_addresses(config, file, &nodes);
@@ -110,7 +114,8 @@ async fn check_keys(config: &Bundle, file: &ConnectionFile) -> Result<(), Failur
     Ok(())
 }
 
-/// Only a warning: the nodes may reach each other at other addresses than this host does, for example in a container network.
+/// Warns if the consenters' addresses differ from those in the connection file. This is not an error, because the nodes
+/// may reach each other at different addresses than this host uses, for example in a container network.
 fn warn_of_other_addresses(config: &Bundle, file: &ConnectionFile, nodes: &RunningNodes) {
     let entries = entries(config);
     let running = entries.iter().filter(|entry| nodes.of(entry).is_some());
@@ -120,8 +125,9 @@ fn warn_of_other_addresses(config: &Bundle, file: &ConnectionFile, nodes: &Runni
         .collect();
     if entries.len() > 1 && !unlisted.is_empty() {
         output::warn(&[format!(
-            "the block lists consenters at {}, but the connection file has other addresses for their nodes; the channel orders only \
-             if the nodes reach each other at the block's addresses",
+            "the block lists consenters at {}, but the connection file has different addresses for these \
+             nodes; the channel can only order transactions if the nodes can reach each other at the \
+             addresses in the block",
             unlisted.join(", ")
         )]);
     }

@@ -27,14 +27,15 @@ use super::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
 pub(super) use join::wait_for_listeners;
 
-/// Create, join and leave channels, list them, fetch and prune blocks, submit config updates.
+/// Create, join, leave and list channels, fetch and prune blocks, and submit config updates.
 ///
-/// Talks to the admin listener of a node, as osnadmin does: https with --ca, --client-cert and --client-key, plain http
-/// without. Prints text, or with --json the node's own answer. If the node refuses, the exit status is 1, whatever the
-/// HTTP status was.
+/// Connects to a node's admin listener, like osnadmin: over https with --ca, --client-cert and --client-key, otherwise
+/// over plain http. Prints text, or the node's raw response with --json. If the node rejects the request, the exit
+/// status is 1 regardless of the HTTP status.
 ///
-/// The flags of osnadmin work too: --channelID, --config-block, -o, --ca-file. Three things differ: -c is the connection file, -o of
-/// fetch is the output file, and remove asks first, unless --yes is given.
+/// The osnadmin flags --channelID, --config-block, -o and --ca-file are also accepted. There are three differences: -c
+/// specifies the connection file, -o specifies the output file for fetch, and remove asks for confirmation unless --yes
+/// is passed.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel create payments
@@ -53,7 +54,7 @@ enum Action {
     Join(join::Args),
     /// List the channels of a node: name, relation, status, height.
     ///
-    /// With --json the list as the node gives it, which has only the names.
+    /// With --json, prints the node's raw list, which contains only the names.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Examples:
@@ -70,9 +71,9 @@ enum Action {
     },
     /// Show a node's role, status and height in a channel, and any problems.
     ///
-    /// On a Raft or BFT channel, the second line shows the node's id, the leader, the term or view, the active members, and for BFT
-    /// the quorum. Further lines list unreachable members, problems that stop the channel or the node, and the range of pruned and
-    /// archived blocks. The default channel is that of the connection file.
+    /// On a Raft or BFT channel, the second line shows the node's id, the leader, the term or view, the active members,
+    /// and for BFT the quorum. Further lines list unreachable members, problems that stop the channel or the node, and
+    /// the range of pruned and archived blocks. The channel defaults to the one in the connection file.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -84,10 +85,11 @@ enum Action {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Remove a channel from one node, with its blocks and its consensus log.
+    /// Remove a channel from one node, including its blocks and consensus log.
     ///
-    /// The other nodes keep it, and so does the channel's config: ordain config remove-consenter changes that. The data
-    /// cannot be restored, so the command asks for confirmation. The node can join a channel of that name again at once.
+    /// The other nodes and the channel config are unaffected; use ordain config remove-consenter to change the config.
+    /// The data cannot be restored, so the command asks for confirmation. The node can rejoin a channel with that name
+    /// immediately.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Examples:
@@ -108,9 +110,9 @@ enum Action {
     Fetch(fetch::Args),
     /// Submit a signed config update.
     ///
-    /// Before anything is sent, the file is compared with CHANNEL, and the node is asked whether it has that channel.
-    /// The node answers before the update is in a block: ordain channel info shows when the height has grown. A node
-    /// that takes no config updates refuses.
+    /// Before submitting, the command checks that the file is an update for CHANNEL and that the node has that channel.
+    /// The node responds before the update is committed; ordain channel info shows when the height has increased. A
+    /// node that does not accept config updates rejects the request.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -168,12 +170,12 @@ async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
     print_info(&answer(&client, client.info(channel)).await?, json)
 }
 
-/// Awaits the answer to a request to `client`, and prints that it waits if it takes long.
+/// Awaits a response from `client`, and prints a notice if it is slow.
 async fn answer<T>(
     client: &AdminClient,
     answer: impl Future<Output = Result<T, AdminError>>,
 ) -> Result<T, Failure> {
-    let what = format!("an answer from {}", client.url());
+    let what = format!("a response from {}", client.url());
     Ok(Wait::default().until(what, answer).await??)
 }
 
@@ -193,7 +195,7 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
         let channel = ChannelId::parse(&entry.name).map_err(Failure::new)?;
         match client.info(&channel).await {
             Ok(info) => print_info(&info, false)?,
-            // Removed since it was listed.
+            // The channel was removed after it was listed.
             Err(AdminError::Refused { status: 404, .. }) => {}
             Err(error) => return Err(error.into()),
         }
@@ -204,7 +206,7 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// For scripts, as the node's answer has no content.
+/// Prints JSON for scripts, because the node's response is empty.
 #[derive(Serialize)]
 struct RemovalResult<'a> {
     removed: &'a str,
@@ -213,7 +215,7 @@ struct RemovalResult<'a> {
 async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let client = admin.first().await?;
-    prompt::require_terminal(yes, "remove it", "give --yes to remove it without confirmation")?;
+    prompt::require_terminal(yes, "remove it", "pass --yes to remove it without confirmation")?;
     if !yes {
         let info = answer(&client, client.info(channel)).await;
         let newest = info.ok().and_then(|info| info.height.checked_sub(1));
@@ -232,7 +234,7 @@ async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), 
             removed: channel.as_str(),
         });
     }
-    output::line(format!("{channel} is removed from this node ({})", client.url()))
+    output::line(format!("removed {channel} from this node ({})", client.url()))
 }
 
 /// Prints one line and any problems, or one line of JSON.
@@ -250,20 +252,20 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
         ..
     } = info;
     output::line(format!("{name:<24} {relation:<10} {status:<10} height {height}"))?;
-    let cluster = consensus.as_ref().map(in_words);
+    let cluster = consensus.as_ref().map(describe);
     let trouble = consensus
         .as_ref()
         .and_then(|consensus| consensus.trouble.as_ref());
     let missing = consensus.as_ref().and_then(missing_members);
     let missing = missing.as_ref().map(|missing| &missing.message);
-    let retention = Retention::of(info).map(prune::in_words).unwrap_or_default();
+    let retention = Retention::of(info).map(prune::describe).unwrap_or_default();
     let details = cluster.iter().chain(missing).chain(trouble).chain(reason);
     details
         .chain(&retention)
         .try_for_each(|what| output::line(format!("  {what}")))
 }
 
-fn in_words(consensus: &Consensus) -> String {
+fn describe(consensus: &Consensus) -> String {
     let Consensus {
         kind,
         id,
@@ -304,23 +306,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_is_called_by_its_address_and_active_members_stay_numbers() {
+    fn leader_is_shown_by_address_and_members_by_id() {
         let text = r#"{"type":"etcdraft","id":1,"leader":2,"term":7,"members":[1,2,4],"active":[1,2],"addresses":["a:1","b:2","c:4"]}"#;
         let mut consensus: Consensus = serde_json::from_str(text).unwrap();
         assert_eq!(
-            in_words(&consensus),
+            describe(&consensus),
             "raft member 1 (this is 1 of 1 2 4), b:2 (member 2) leads in term 7; active: 1 2"
         );
         consensus.leader = 1;
-        assert!(in_words(&consensus).contains("), leads in term 7; active: 1 2"));
+        assert!(describe(&consensus).contains("), leads in term 7; active: 1 2"));
     }
 
     #[test]
-    fn of_a_bft_channel_the_view_and_the_quorum_are_told() {
+    fn bft_summary_shows_view_and_quorum() {
         let text =
             r#"{"type":"BFT","id":1,"leader":2,"term":7,"members":[1,2,3,4],"active":[],"addresses":[]}"#;
         assert_eq!(
-            in_words(&serde_json::from_str(text).unwrap()),
+            describe(&serde_json::from_str(text).unwrap()),
             "BFT member 1 (this is 1 of 1 2 3 4), member 2 leads in view 7; 3 of 4 are needed"
         );
     }

@@ -11,25 +11,28 @@ use crate::{Failure, output, prompt};
 
 /// Delete old blocks of a channel from the disk of one node.
 ///
-/// Only whole files of blocks go, and only once the node's archive (FileLedger.Archive) has them, from which it goes on serving
-/// them; without an archive, only while another orderer serves them. The newest file stays, and so do the blocks by which the
-/// chain is verified, and what another consenter still lacks. To have the node do this by itself, set FileLedger.Retain.
+/// Deletes only whole block files, and only once they are in the node's archive (FileLedger.Archive), from which the
+/// node continues to serve them. Without an archive, the blocks must be available from another orderer. The node keeps
+/// the newest file, the blocks needed to verify the chain, and blocks that another consenter has not yet received. To
+/// prune automatically, set FileLedger.Retain.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel prune mychannel --older-than 30d --admin localhost:7053 --dry-run
   ordain channel prune mychannel --older-than 30d --admin localhost:7053
 
-Exit status: 0 all is pruned that may go, which may be nothing; 1 the node refuses, or does not answer.")]
+Exit status: 0 if all eligible blocks (if any) were pruned; 1 if the node rejects the request or does not respond.")]
 pub(super) struct Args {
     #[command(flatten)]
     channel: ChannelArgs,
-    /// Prune blocks that the node wrote at least so long ago, such as 30d, 12h or 90s; the unit m is refused as ambiguous [default: as its FileLedger.Retain says].
+    /// Prune blocks older than this, such as 30d, 12h or 90s; the unit m is rejected as ambiguous [default: the node's
+    /// FileLedger.Retain].
     #[arg(long, value_name = "TIME", value_parser = age)]
     older_than: Option<Duration>,
-    /// Show which blocks would be pruned, and change nothing.
+    /// Show which blocks would be pruned, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Also prune blocks that neither the archive nor another orderer has. They are lost permanently, so on a terminal the command asks first.
+    /// Also prune blocks that are not available from the archive or another orderer. These blocks are lost permanently,
+    /// so the command asks for confirmation when run in a terminal.
     #[arg(long)]
     last_copy: bool,
     /// Do not ask for confirmation.
@@ -44,7 +47,7 @@ fn age(text: &str) -> Result<Duration, &'static str> {
         return Err("the unit m could mean minutes or months; use d, h or s, as in 180d or 360s");
     }
     let age = parse_age(text).or_else(|| crate::genesis::duration(text).ok());
-    age.ok_or("a time such as 30d, 12h or 90s is expected")
+    age.ok_or("expected a duration such as 30d, 12h or 90s")
 }
 
 impl Args {
@@ -59,7 +62,7 @@ impl Args {
         };
         let (began, cut_off) = (Instant::now(), cut_off(self.older_than, Timestamp::now()));
         let ask = async |dry_run| {
-            // The cut-off must not move while the user thinks, or the node works.
+            // Keep the cut-off fixed while waiting for the user or the node.
             let older_than = request.older_than.map(|age| age.saturating_add(began.elapsed()));
             let response = client.prune(
                 &channel,
@@ -71,7 +74,7 @@ impl Args {
             );
             Ok::<_, Failure>(
                 Wait::default()
-                    .until(format!("an answer from {address}"), response)
+                    .until(format!("a response from {address}"), response)
                     .await??,
             )
         };
@@ -94,7 +97,7 @@ impl Args {
             report = ask(false).await?;
         }
         while report.unfinished {
-            eprintln!("the blocks before {} are pruned; continuing", report.first_block);
+            eprintln!("pruned the blocks before {}; continuing", report.first_block);
             report = joined(report, ask(false).await?);
         }
         if json {
@@ -129,7 +132,7 @@ fn joined(earlier: PruneReport, mut later: PruneReport) -> PruneReport {
 fn summary(report: &PruneReport, request: PruneRequest) -> String {
     let (from, first) = (report.from, report.first_block);
     if from >= first {
-        return format!("nothing to prune; the disk has the blocks from {first} on");
+        return format!("nothing to prune; the first block on disk is {first}");
     }
     let verb = if request.dry_run {
         "would be pruned"
@@ -146,14 +149,15 @@ fn summary(report: &PruneReport, request: PruneRequest) -> String {
 fn consequence(report: &PruneReport, request: PruneRequest) -> Option<String> {
     let newcomers = "new peers, Fabric's orderers, agents and backups";
     (report.from < report.first_block).then(|| match &report.copy {
-        Some(copy) => format!("they are then served from {copy}: {newcomers} need that, or a complete node"),
-        None if request.last_copy => format!("no other copy is known: {newcomers} cannot read the channel from its start without one"),
-        None => format!("the node has no archive and no other orderer serves them, so this needs --last-copy; {newcomers} could not read the channel from its start"),
+        Some(copy) => format!("the pruned blocks are then served from {copy}: {newcomers} need that copy or a node with the full chain"),
+        None if request.last_copy => format!("no other copy is known: without one, {newcomers} cannot read the channel from the genesis block"),
+        None => format!("the node has no archive and no other orderer serves these blocks, so pruning requires --last-copy; \
+             {newcomers} would be unable to read the channel from the genesis block"),
     })
 }
 
-/// Where the node has the channel's blocks, and what keeps it from pruning.
-pub(super) fn in_words(retention: Retention) -> Vec<String> {
+/// Describes where the node stores the channel's blocks and what prevents pruning.
+pub(super) fn describe(retention: Retention) -> Vec<String> {
     let disk = format!("on disk from block {}", retention.first_block);
     let archive = match retention.archived_from.zip(retention.archived_height) {
         Some((from, height)) if from < height => format!("archived: blocks {from} to {}", height - 1),

@@ -15,20 +15,20 @@ use super::session::Session;
 use super::show::ShowArgs;
 use super::{file, task};
 
-/// Compute the update from one config to another, and show it.
+/// Compute and show the update from one config to another.
 ///
-/// Configs are JSON (as fetch writes it), protobuf, or config blocks. With one file, the other config is the current one.
-/// On a BFT channel the policy `BlockValidation` is derived from the consenters.
+/// Configs can be JSON (as written by fetch), protobuf, or config blocks. If only one file is specified, it is compared
+/// with the current config. On a BFT channel, the `BlockValidation` policy is derived from the consenters.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config diff edited.json -c connection.json --output update.pb
   ordain config diff old.json new.json --channel mychannel")]
 pub(super) struct Args {
-    /// The new config; with a second file, the old one.
+    /// The new config, or the old config if a second file is specified.
     file: PathBuf,
     /// The new config, if the old one is in a file as well.
     new: Option<PathBuf>,
-    /// Write the update to this file, unsigned: for ordain config sign.
+    /// Write the unsigned update to this file, to be signed with ordain config sign.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -74,11 +74,13 @@ fn with_derived_policy(edited: Config) -> Config {
     }
 }
 
-/// Reads the old config as if it were in force.
+/// Reads the old config and treats it as the current one.
 fn old_config(path: &Path, connection: &ConnectionArgs) -> Result<Bundle, Failure> {
     let read = file::config(path)?;
     let name = connection.channel_name(read.channel.map(|channel| channel.to_string()))?;
-    let name = name.ok_or_else(|| Failure::usage("--channel is missing: the channel of these configs"))?;
+    let name = name.ok_or_else(|| {
+        Failure::usage("--channel is missing: specify the channel that these configs belong to")
+    })?;
     let channel = ChannelId::parse(&name).map_err(Failure::usage)?;
     Bundle::new(channel, read.config)
         .map_err(|error| Failure::new(format!("{} is not a valid config: {error}", path.display())))

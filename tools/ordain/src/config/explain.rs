@@ -11,16 +11,16 @@ use super::report::Report;
 use super::session::Session;
 use super::show::ShowArgs;
 
-/// Show what an update in a file changes, which signatures it needs, and which it has.
+/// Show the changes in an update file, the signatures it requires, and the signatures it already has.
 #[derive(Debug, clap::Args)]
-// Here --config is a channel config.
+// In this command, --config specifies a channel config, not a connection file.
 #[command(mut_arg("connection", |connection| connection.visible_alias(None)))]
 #[command(after_long_help = "Example:
   ordain config explain update.pb -c connection.json")]
 pub(super) struct Args {
     /// The update.
     file: PathBuf,
-    /// Config to compare it with (JSON, protobuf or config block) instead of the current one.
+    /// Config to compare the update with (JSON, protobuf or config block) instead of the current one.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -45,7 +45,7 @@ impl Args {
         let report = Report::new(&current, &update)?;
         self.show.print(&report)?;
         if let Err(refusal) = consenters::check(&current, &update, nodes.as_ref()).await {
-            output::warn(&[format!("ordain config submit will refuse this update: {refusal}")]);
+            output::warn(&[format!("ordain config submit will reject this update: {refusal}")]);
         }
         self.show.finish(&report)
     }

@@ -16,12 +16,12 @@ use super::super::{Failure, files};
 
 /// First byte of a serialized block, the tag of its header. A config begins with its sequence or its group.
 const BLOCK_BEGIN: u8 = 0x0a;
-/// Others must read the file to sign it, and it holds no secrets.
+/// World-readable: other signers must read the file, and it contains no secrets.
 const NEW_FILE_MODE: u32 = 0o640;
 
 pub(super) struct ConfigFile {
     pub(super) config: Config,
-    /// If the file names it.
+    /// The channel, if the file names one.
     pub(super) channel: Option<ChannelId>,
 }
 
@@ -40,7 +40,7 @@ pub(super) fn config(path: &Path) -> Result<ConfigFile, Failure> {
     let json = text.filter(|text| text.trim_start().starts_with('{'));
     if let Some(text) = json {
         let encoded = json::encode("common.Config", text, json::Options::default());
-        let encoded = encoded.map_err(|error| failed("config as JSON", &error))?;
+        let encoded = encoded.map_err(|error| failed("JSON config", &error))?;
         return decode(&encoded[..]).map_err(|error| failed("config", &error));
     }
     if bytes.first() != Some(&BLOCK_BEGIN) {
@@ -67,7 +67,7 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
     const NAME: &str = "org";
     let failed = |error: &dyn std::fmt::Display| {
         Failure::new(format!(
-            "{} is not an organisation as JSON: {error}",
+            "{} is not a valid JSON organisation definition: {error}",
             path.display()
         ))
     };
@@ -97,8 +97,8 @@ pub(super) fn update(path: &Path) -> Result<UpdateEnvelope, Failure> {
         let failure = Failure::new(format!("{} is not a config update: {error}", path.display()));
         if is_bare_update(bytes) {
             failure.hint(
-                "it is a common.ConfigUpdate without an envelope, as ordain diff writes it; ordain config diff writes \
-                 one that has it, and ordain encode --help shows how to put one around this",
+                "the file is a common.ConfigUpdate without an envelope, as written by ordain diff; use \
+                 ordain config diff instead, or see ordain encode --help for how to wrap it",
             )
         } else {
             failure
@@ -106,7 +106,7 @@ pub(super) fn update(path: &Path) -> Result<UpdateEnvelope, Failure> {
     })
 }
 
-/// Whether it is a `common.ConfigUpdate` without an envelope.
+/// Whether `bytes` is a `common.ConfigUpdate` without an envelope.
 fn is_bare_update(bytes: Bytes) -> bool {
     configtx::limits::check_update(&bytes).is_ok()
         && ConfigUpdate::decode(bytes).is_ok_and(|update| ChannelId::parse(&update.channel_id).is_ok())
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_organisation_as_json_is_the_group_it_was() {
+    fn organisation_group_round_trips_through_json() {
         let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/crypto");
         let org = GenesisOrg {
             name: "Org3".into(),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_replaced_and_keeps_its_mode() {
+    fn replaced_file_keeps_its_mode() {
         use std::os::unix::fs::PermissionsExt as _;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("update.pb");

@@ -13,15 +13,15 @@ pub(super) fn policies(explanation: &Explanation) -> Vec<String> {
     for policy in explanation.policies.values() {
         describe(policy, 1, &mut lines);
     }
-    lines.extend(explanation.elements.iter().filter_map(hopeless));
+    lines.extend(explanation.elements.iter().filter_map(unsatisfiable));
     lines
 }
 
-fn hopeless(element: &ChangedElement) -> Option<String> {
+fn unsatisfiable(element: &ChangedElement) -> Option<String> {
     let key = &element.key;
     match &element.policy {
         AskedPolicy::Missing(path) => Some(format!(
-            "{STEP}{path}, which does not exist: nobody can change {key}"
+            "{STEP}{path}, which does not exist: {key} cannot be changed"
         )),
         _ if element.fate == ElementChange::Lost => {
             Some(format!("{STEP}warning: {key} is in no group and would be lost"))
@@ -68,7 +68,7 @@ fn describe(policy: &PolicyState, depth: usize, lines: &mut Vec<String>) {
 pub(super) fn signatures(explanation: &Explanation) -> Vec<String> {
     let Explanation { given, counted, .. } = explanation;
     if *given == 0 {
-        return vec!["signed by nobody".to_owned()];
+        return vec!["no signatures".to_owned()];
     }
     let name = |(msp_id, subject): (&str, &str)| format!("{STEP}{}, {}", plain(msp_id), plain(subject));
     let mut lines = vec!["signed by".to_owned()];
@@ -76,13 +76,13 @@ pub(super) fn signatures(explanation: &Explanation) -> Vec<String> {
     let ignored = given.saturating_sub(counted.len());
     if ignored > 0 {
         lines.push(format!(
-            "{STEP}{ignored} more, which do not count: unknown, wrong or repeated"
+            "{STEP}{ignored} other signature(s) ignored as unknown, invalid or duplicate"
         ));
     }
     lines
 }
 
-/// With its sub-policies.
+/// Converts a policy and its sub-policies to JSON.
 pub(super) fn policy_json(policy: &PolicyState) -> Value {
     let asks = match &policy.asks {
         Asks::Signatures { rule, .. } => json!({ "rule": rule }),

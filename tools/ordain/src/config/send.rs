@@ -1,4 +1,4 @@
-//! Confirming, submitting, waiting.
+//! Confirms and submits a config update, and waits for its block.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,21 +16,21 @@ use super::super::failure::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max};
 use super::super::{Failure, admin_tls, membership, prompt};
 use super::session::Session;
 
-const TRY_AGAIN_PAUSE: Duration = Duration::from_millis(500);
-/// Sent for a second or two after a consenter has joined or the leader has changed.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Rejection reasons returned for a second or two after a consenter joins or the leader changes.
 const NOBODY_KNOWN_ALIVE: [&str; 2] = ["not known yet which consenters are alive", " 0 out of "];
 
-/// Begins a permanent refusal, although its status is `SERVICE_UNAVAILABLE`.
+/// Prefix of a rejection that is permanent despite its `SERVICE_UNAVAILABLE` status.
 const REFUSED_BY_CONSENSUS: &str = "consensus refuses the config";
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Submitting")]
 pub(super) struct SendArgs {
-    /// Submit through an admin listener (REST) instead of Broadcast: this one, or without an address that of
-    /// the first node of the connection file that can be reached.
+    /// Submit through an admin listener (REST) instead of Broadcast. Without an address, use the first reachable node
+    /// in the connection file.
     #[arg(long, value_name = "HOST:PORT", require_equals = true, num_args = 0..=1, default_missing_value = "")]
     admin: Option<String>,
-    /// Exit when the node has accepted the update, without waiting for its block.
+    /// Exit as soon as the node has accepted the update, without waiting for its block.
     #[arg(long)]
     no_wait: bool,
     /// How long to wait for each step: for the node to accept the update, for its block, and for changed consenters to be active.
@@ -38,14 +38,14 @@ pub(super) struct SendArgs {
     wait_max: Duration,
 }
 
-/// Asks for confirmation. `wants` says what would be done.
+/// Asks for confirmation. `wants` describes the action.
 pub(super) fn confirm(wants: &str) -> Result<(), Failure> {
     prompt::confirm(wants, "not submitted")
 }
 
-/// Fails at once if the user could not be asked later.
+/// Fails early if confirmation will be needed but there is no terminal.
 pub(super) fn require_confirmation(yes: bool) -> Result<(), Failure> {
-    let instead = "give --yes to submit without confirmation, --output FILE to let others sign first, or --dry-run to see the change";
+    let instead = "pass --yes to submit without confirmation, --output FILE to let others sign first, or --dry-run to see the change";
     prompt::require_terminal(yes, "submit", instead)
 }
 
@@ -114,7 +114,7 @@ impl SendArgs {
         let (connection, signer) = (&session.connection, &session.signer);
         let ordered = wait_until_ordered(connection, signer, first, update, self.wait_max);
         Ok(Wait::default()
-            .until("the block with the update", ordered)
+            .until("the block containing the update", ordered)
             .await??)
     }
 }
@@ -142,14 +142,14 @@ async fn submit_with_retries(
     let began = Instant::now();
     let mut is_reported = false;
     while let Err(refusal) = submit().await {
-        let has_time = began.elapsed() + TRY_AGAIN_PAUSE <= time_max;
+        let has_time = began.elapsed() + RETRY_DELAY <= time_max;
         let Some(reason) = refusal.temporary.filter(|_| has_time) else {
             return Err(refusal.failure);
         };
         if !std::mem::replace(&mut is_reported, true) {
             eprintln!("the node cannot accept the update yet, retrying for up to {time_max:?}: {reason}");
         }
-        tokio::time::sleep(TRY_AGAIN_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     Ok(())
 }
@@ -162,19 +162,19 @@ fn nobody_is_known_alive(reason: &str) -> bool {
 async fn explain_conflict(refusal: Failure, session: &Session, sequence: ConfigSeq) -> Failure {
     match session.config().await {
         Ok(now) if now.bundle.sequence() != sequence => refusal.hint(format!(
-            "another update was ordered first, in block {}: the config went from {sequence} to {}; repeat the \
-             command to start from the new config",
+            "another update was ordered first, in block {}: the config sequence changed from {sequence} to \
+             {}; run the command again to start from the new config",
             now.block.number(),
             now.bundle.sequence()
         )),
-        // An error here says less than the refusal.
+        // The rejection is more informative than an error here.
         _ => refusal,
     }
 }
 
 async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
     let submit = broadcast::submit_all(&session.connection, BroadcastOptions::default(), [sealed]);
-    let sent = Wait::default().until("an answer to the update", submit).await?;
+    let sent = Wait::default().until("a response to the update", submit).await?;
     let Err(error) = sent else { return Ok(()) };
     let BroadcastError::Refused { status, info, .. } = &error else {
         return Err(Failure::from(error).into());
@@ -183,8 +183,10 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
     let is_temporary = may_pass || nobody_is_known_alive(info);
     let name = broadcast::status_name(*status);
     let failure = if error.is_outcome_unknown() {
-        Failure::new(format!("the update is not confirmed: {name} {info}"))
-            .hint("it may still be ordered: ordain config fetch shows whether it is in force. It cannot be applied twice")
+        Failure::new(format!("the update is not confirmed: {name} {info}")).hint(
+            "the update may still be ordered; run ordain config fetch to check whether it has taken effect. \
+                 It cannot be applied twice",
+        )
     } else {
         Failure::new(format!("the node refused the update: {name} {info}")).hint(advice(*status, info))
     };
@@ -196,23 +198,25 @@ async fn by_broadcast(session: &Session, sealed: Bytes) -> Result<(), Refusal> {
 
 /// Advice for a refusal with this `common.Status` and reason.
 fn advice(status: i32, info: &str) -> &'static str {
-    const CORRECT_IT: &str = "this update can never be ordered: correct it, and have it signed again";
+    const CORRECT_IT: &str = "this update can never be ordered; correct it and collect the signatures again";
     match status {
         400 if info.contains("invalid consenter mapping") => CORRECT_IT,
         503 if info.contains(REFUSED_BY_CONSENSUS) => CORRECT_IT,
         400 if info.contains("certificate") => {
-            "a certificate in the update is at fault, not a signature. That of a consenter must be valid, and issued by a \
-             TLS authority that an orderer organisation has in its MSP: ordain config set-org-msp adds one"
+            "the update was rejected because of a certificate, not a signature. A consenter's certificate \
+             must be valid and issued by a TLS CA in an orderer organisation's MSP; add a CA with ordain \
+             config set-org-msp"
         }
         400 if is_above_absolute_max(info) => ABOVE_ABSOLUTE_MAX,
         403 => {
-            "the identity of the connection must meet the channel's writers policy, and in maintenance mode the \
-             orderers' one: use a connection file of somebody who does"
+            "the connection's identity must satisfy the channel's writers policy, and in maintenance mode \
+             the orderers' writers policy: use a connection file whose identity satisfies these policies"
         }
         503 => {
-            "it was not ordered: submit it again in a moment; ordain status shows whether the channel orders"
+            "the update was not ordered; submit it again shortly, or run ordain status to check whether the \
+             channel is ready"
         }
-        _ => "ordain config explain shows which signatures the policies require, and who has signed",
+        _ => "run ordain config explain to see which signatures the policies require and who has signed",
     }
 }
 
@@ -228,7 +232,7 @@ async fn by_rest(session: &Session, address: &str, sealed: Bytes) -> Result<(), 
     file.admin_tls = admin_tls::of(&file, None).await?;
     let clients: Vec<AdminClient> = file.admins().map_err(Failure::from)?;
     let first = clients.into_iter().next();
-    let client = first.ok_or_else(|| Failure::usage("no node with an admin listener is given"))?;
+    let client = first.ok_or_else(|| Failure::usage("no node with an admin listener was specified"))?;
     let Err(error) = client.update(sealed).await else {
         return Ok(());
     };
@@ -249,15 +253,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_that_passes_is_told_from_those_that_stay() {
-        assert!(advice(503, "").contains("submit it again in a moment"));
+    fn temporary_and_permanent_refusals_are_distinguished() {
+        assert!(advice(503, "").contains("submit it again shortly"));
         assert!(advice(503, "consensus refuses the config: policy").contains("never be ordered"));
         assert!(advice(403, "").contains("writers policy"));
         assert!(advice(400, "policy is not satisfied").contains("which signatures"));
         let too_large = "message payload is 11 bytes and exceeds maximum allowed 10 bytes";
         assert!(advice(400, too_large).contains("AbsoluteMaxBytes"));
         let consenter = "consenter h:1 has invalid certificate: verifying tls client cert";
-        assert!(advice(400, consenter).contains("TLS authority"));
+        assert!(advice(400, consenter).contains("TLS CA"));
         let alive =
             |count| format!("is invalid: {count} out of 13 nodes are alive, configuration will result in");
         assert!(nobody_is_known_alive(&alive(0)));
@@ -266,7 +270,7 @@ mod tests {
         assert!(nobody_is_known_alive(untold));
     }
 
-    /// How often an update is submitted that is refused `refusals` times, and whether it succeeds.
+    /// Returns the number of attempts, and the result, for an update that is rejected `refusals` times.
     async fn tries(refusals: u32, passes: bool, time_max: Duration) -> (u32, bool) {
         let count = Cell::new(0);
         let submit = async || {
@@ -284,10 +288,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_update_is_submitted_again_while_the_refusal_passes_and_there_is_time() {
+    async fn temporary_refusal_is_retried_until_timeout() {
         let long = Duration::from_mins(1);
         assert_eq!(tries(2, true, long).await, (3, true));
         assert_eq!(tries(2, false, long).await, (1, false));
-        assert_eq!(tries(2, true, TRY_AGAIN_PAUSE / 2).await, (1, false));
+        assert_eq!(tries(2, true, RETRY_DELAY / 2).await, (1, false));
     }
 }

@@ -15,42 +15,42 @@ use tokio::time::timeout;
 use super::super::connect::{ConnectionArgs, Wait, connect_to_read};
 use super::super::{Failure, admin_tls};
 
-/// How long a node may take to say which blocks it has.
-const NEW_NODE_TIME_MAX: Duration = Duration::from_secs(5);
-/// A node that lacks no more blocks follows the channel.
-const BLOCKS_ON_THEIR_WAY: u64 = 10;
+/// Timeout for querying a new node.
+const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A node that lags by fewer blocks than this counts as caught up.
+const LAG_TOLERANCE: u64 = 10;
 
-/// How far a node is with a channel's blocks.
+/// A node's progress in replicating a channel.
 pub(super) enum Progress {
     Follows,
-    /// What it lacks, or why it cannot be asked.
+    /// The node is behind or cannot be queried; contains the reason.
     Behind(String),
-    /// It runs, but its admin listener is not known.
+    /// The node is running, but its admin listener is unknown.
     Unknown,
 }
 
 impl Progress {
     fn of(info: &ChannelInfo, newest: u64) -> Self {
-        let is_near = info.height.saturating_add(BLOCKS_ON_THEIR_WAY) > newest;
+        let is_near = info.height.saturating_add(LAG_TOLERANCE) > newest;
         if is_near && info.status == "active" {
             return Self::Follows;
         }
         let reason = info.reason.as_ref().map(|reason| format!(" ({reason})"));
         let (height, all) = (info.height, newest.saturating_add(1));
         Self::Behind(format!(
-            "it has {height} blocks of {all}{}",
+            "the node has {height} of {all} blocks{}",
             reason.unwrap_or_default()
         ))
     }
 }
 
 pub(super) struct Session {
-    /// With the connected node first.
+    /// The connection file, with the connected node first.
     pub(super) file: ConnectionFile,
     pub(super) connection: Connection,
     pub(super) identity: Arc<SigningIdentity>,
     pub(super) signer: EnvelopeSigner,
-    /// The connection file in which to find administrators. None if the command line names the identity.
+    /// The connection file to search for administrators, or `None` if the command line specifies the identity.
     pub(super) origin: Option<ConnectionFile>,
 }
 
@@ -74,8 +74,8 @@ impl Login {
         Ok(Self::new(arguments.resolve()?, names_identity))
     }
 
-    /// Switches to the nodes' administrator, if the file has one. Only orderer organisations can read a channel in maintenance
-    /// mode, and only they are members of all channels of a node.
+    /// Switches to the nodes' administrator, if the file has one. Only orderer organisations can read a channel in
+    /// maintenance mode, and only orderer organisations are members of all channels of a node.
     pub(super) fn into_orderer(mut self) -> Self {
         let admin = self
             .origin
@@ -127,14 +127,14 @@ impl Session {
     /// Connects to another node, to check its address and TLS certificate.
     pub(super) async fn probe(&self, address: &Address) -> Result<(), Failure> {
         let target = self.target(address)?;
-        let mut wait = Wait::at_most(Some(NEW_NODE_TIME_MAX));
+        let mut wait = Wait::at_most(Some(NEW_NODE_TIMEOUT));
         wait.until(format_args!("a response from {address}"), target.connect())
             .await??;
         Ok(())
     }
 
-    /// How far the node at `address`, which is to be a consenter, is with the channel's blocks. A node that only follows serves no
-    /// blocks, so this takes its admin listener: `admin`, or else the one in the connection file.
+    /// Returns the replication progress of the prospective consenter at `address`. A follower serves no blocks, so this
+    /// queries its admin listener: `admin`, or else the one in the connection file.
     pub(super) async fn progress(&self, address: &Address, admin: Option<&Address>) -> Progress {
         let asked = async {
             let newest = self.config().await?.newest.0;
@@ -144,16 +144,16 @@ impl Session {
             };
             Ok::<_, Failure>(match admin.info(self.signer.channel()).await {
                 Err(AdminError::Refused { status: 404, .. }) => Progress::Behind(format!(
-                    "it has not joined, and has 0 blocks of {}",
+                    "the node has not joined the channel and has 0 of {} blocks",
                     newest.saturating_add(1)
                 )),
                 info => Progress::of(&info?, newest),
             })
         };
-        match timeout(NEW_NODE_TIME_MAX, asked).await {
+        match timeout(NEW_NODE_TIMEOUT, asked).await {
             Ok(Ok(progress)) => progress,
             Ok(Err(failure)) => Progress::Behind(failure.to_string()),
-            Err(_) => Progress::Behind(format!("no answer within {NEW_NODE_TIME_MAX:?}")),
+            Err(_) => Progress::Behind(format!("no response within {NEW_NODE_TIMEOUT:?}")),
         }
     }
 

@@ -15,19 +15,19 @@ use super::file;
 use super::session::{Login, Session};
 use super::signers::{self, SignAs};
 
-/// Sign an update in a file.
+/// Sign a config update file.
 ///
-/// The update itself and existing signatures stay the same, byte for byte. The file keeps its mode. A node is needed only to
-/// look up the MSP id of an MSP folder, or to find out which administrators of the connection file must sign.
+/// The update and its existing signatures are preserved byte for byte, as are the file's permissions. A node is needed
+/// only to look up the MSP id of an MSP folder, or to determine which administrators in the connection file must sign.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp
   ordain config sign update.pb -c connection.json --sign-as org2/admin/msp")]
 pub(super) struct Args {
-    /// The update, as commands such as set-batch write it with --output.
+    /// The update file, as written by commands such as set-batch with --output.
     file: PathBuf,
-    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
-    /// connection file, and the administrators of its organisation and of the nodes if needed].
+    /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the connection
+    /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
     #[arg(long, value_name = "IDENTITY")]
     sign_as: Vec<SignAs>,
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let mut update = file::update(&self.file)?;
-        let sender = sign(&mut update, &self.sign_as, self.connection).await?;
+        let sender = Box::pin(sign(&mut update, &self.sign_as, self.connection)).await?;
         let sealed = update.try_seal(&sender, rand::random(), SystemTime::now())?;
         file::write(&self.file, &sealed)?;
         let count = match update.signatures() {
@@ -51,7 +51,7 @@ impl Args {
     }
 }
 
-/// Returns the identity for the envelope around the update.
+/// Signs the update, and returns the identity that signs the enclosing envelope.
 async fn sign(
     update: &mut UpdateEnvelope,
     named: &[SignAs],
@@ -63,10 +63,10 @@ async fn sign(
     let identities = load(named, connection).await?;
     signers::sign(update, &identities)?;
     let last = identities.last().cloned();
-    last.ok_or_else(|| Failure::usage("no identity to sign with is given"))
+    last.ok_or_else(|| Failure::usage("no signing identity specified"))
 }
 
-/// Works without a node too, but then signs only with the identity of the connection file.
+/// Signs with the default identities. If no node is reachable, signs only with the identity in the connection file.
 async fn sign_by_default(
     update: &mut UpdateEnvelope,
     mut login: Login,
@@ -80,7 +80,7 @@ async fn sign_by_default(
     match async { Session::log_in(login).await?.config().await }.await {
         Ok(current) => signers::add_administrators(update, &origin, &current.bundle)?,
         Err(failure) => output::warn(&[format!(
-            "cannot check whether an administrator must sign, so give --sign-as if needed: {failure}"
+            "cannot check whether an administrator must sign: {failure}; pass --sign-as if a signature is needed"
         )]),
     }
     Ok(own)

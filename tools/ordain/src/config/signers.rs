@@ -49,12 +49,12 @@ impl SignAs {
     }
 }
 
-/// Finds the organisation whose authorities issued the certificate.
+/// Finds the organisation whose CA issued the certificate.
 fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity, Failure> {
     let Some(bundle) = channel else {
         return Err(
             Failure::usage(format!("the MSP id of {} is not known", folder.display()))
-                .hint("give MSPID=DIR, or the channel with -c"),
+                .hint("specify the identity as MSPID=DIR, or pass a connection file for the channel with -c"),
         );
     };
     for msp in bundle.msps().msps() {
@@ -65,11 +65,11 @@ fn find_owner(folder: &Path, channel: Option<&Bundle>) -> Result<SigningIdentity
         }
     }
     Err(Failure::new(format!(
-        "no organisation of channel {1} has issued the certificate in {0}",
+        "the certificate in {0} was not issued by any organisation of channel {1}",
         folder.display(),
         bundle.channel_id()
     ))
-    .hint("to sign for an organisation anyway, name it: --sign-as MSPID=DIR"))
+    .hint("to sign for an organisation anyway, specify its MSP id: --sign-as MSPID=DIR"))
 }
 
 /// Signs with the identities of `--sign-as`. Without any, signs with the session's identity, and with each administrator of the
@@ -97,7 +97,7 @@ pub(super) fn add_administrators(
     file: &ConnectionFile,
     current: &Bundle,
 ) -> Result<(), Failure> {
-    // None if the update is complete, or does not fit the config, which the caller reports.
+    // `None` if the update is complete or does not apply to the config; the caller reports the latter.
     let missing = |update: &UpdateEnvelope| {
         let explained = ExplainedUpdate::new(current, update).ok()?;
         (!explained.explanation.is_allowed()).then(|| explained.missing())
@@ -125,7 +125,7 @@ pub(super) fn sign(update: &mut UpdateEnvelope, identities: &[Arc<SigningIdentit
     for identity in identities {
         if update.is_signed_by(identity) {
             eprintln!(
-                "{} ({}) has signed already",
+                "{} ({}) has already signed",
                 identity.msp_id(),
                 identity.certificate().common_name()
             );
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_msp_id_stands_before_an_equals_sign() {
+    fn msp_id_is_parsed_before_equals_sign() {
         let named = SignAs::Named {
             msp_id: "Org1MSP".into(),
             folder: "a=b/msp".into(),

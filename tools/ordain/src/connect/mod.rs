@@ -15,13 +15,13 @@ use client::deliver::DeliverService;
 use super::Failure;
 pub(super) use file::{connection_file, default_file, is_same_address, lists};
 pub(super) use profile::refuse_profile;
-pub(super) use reach::{ConnectedOrderer, connect, connect_to_read, reachable, unreachable};
+pub(super) use reach::{ConnectedOrderer, choose, connect, connect_to_read, reachable, unreachable};
 pub(super) use wait::{NOTICE_DELAY, Wait};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct ConnectionArgs {
-    /// Channel.
+    /// Name of the channel.
     #[arg(long, value_name = "NAME")]
     channel: Option<String>,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(super) struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
-    /// Those of a connection file.
+    /// Returns arguments that specify only a connection file.
     pub(super) fn of_file(path: PathBuf) -> Self {
         let node = NodeArgs {
             connection: Some(path),
@@ -38,7 +38,7 @@ impl ConnectionArgs {
         Self { channel: None, node }
     }
 
-    /// The channel's name: from the arguments, else the one `read` elsewhere, else from the default connection file.
+    /// Returns the channel name from the arguments, else `read`, else from the default connection file.
     pub(super) fn channel_name(&self, read: Option<String>) -> Result<Option<String>, Failure> {
         let file = self.node.connection.as_deref();
         let file = file.map(ConnectionFile::read).transpose()?;
@@ -67,13 +67,13 @@ impl ConnectionArgs {
 pub(super) struct ReadArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
-    /// Read from this peer of Fabric in place of the orderers; may be repeated.
+    /// Read from this Fabric peer instead of the orderers; may be repeated.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "orderer")]
     peer: Vec<String>,
 }
 
 impl ReadArgs {
-    /// The connection file with the nodes to read from, and what they are.
+    /// Returns the connection file with the nodes to read from, and their Deliver service.
     pub(super) fn resolve(mut self) -> Result<(ConnectionFile, DeliverService), Failure> {
         if self.peer.is_empty() {
             self.peer = self.connection.node.profile_peers()?;
@@ -96,17 +96,17 @@ impl ReadArgs {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct NodeArgs {
-    /// Connection file (JSON); the following flags override it [default: the file that `ORDAIN_CONNECTION` names, or
-    /// ./connection.json, unless --orderer is an address that it does not list].
+    /// Connection file (JSON); the flags below override its values [default: the file specified by `ORDAIN_CONNECTION`,
+    /// or ./connection.json; ignored if it does not list the --orderer address].
     #[arg(short, long, value_name = "FILE", visible_alias = "config")]
     connection: Option<PathBuf>,
     /// Orderer to connect to.
     #[arg(short, long, value_name = "HOST:PORT")]
     orderer: Option<String>,
-    /// MSP folder of the user who signs (with signcerts and keystore).
+    /// MSP folder of the signing user (containing signcerts and keystore).
     #[arg(long, value_name = "DIR")]
     msp: Option<PathBuf>,
-    /// MSP id of that user's organisation.
+    /// MSP id of the signing user's organisation.
     #[arg(long, value_name = "ID")]
     msp_id: Option<String>,
     #[command(flatten)]
@@ -115,7 +115,7 @@ pub(super) struct NodeArgs {
 
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct TlsArgs {
-    /// TLS CAs to trust (PEM). Without any, the connection does not use TLS.
+    /// TLS CA certificates to trust (PEM). If none are specified, TLS is disabled.
     #[arg(long, value_name = "FILE", visible_alias = "ca-file")]
     ca: Option<PathBuf>,
     /// TLS client certificate (PEM).
@@ -124,7 +124,7 @@ pub(super) struct TlsArgs {
     /// Private key of the TLS client certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "client_cert")]
     client_key: Option<PathBuf>,
-    /// Name to expect in the server's certificate, in place of the address.
+    /// Name to expect in the server's certificate, instead of the address.
     #[arg(long, value_name = "NAME")]
     server_name: Option<String>,
 }
@@ -141,7 +141,9 @@ impl TlsArgs {
                 server_name: file.and_then(|file| file.server_name),
             },
             (None, Some(file)) => file,
-            (None, None) if given => return Err(Failure::usage("--ca is missing: whom to trust for TLS")),
+            (None, None) if given => {
+                return Err(Failure::usage("--ca is missing: TLS requires a CA certificate"));
+            }
             (None, None) => return Ok(None),
         };
         if self.client_cert.is_some() {
@@ -162,8 +164,8 @@ impl NodeArgs {
         self.msp.is_some()
     }
 
-    /// Reads the connection file, with the other arguments taking precedence. An identity given there is the only
-    /// one.
+    /// Reads the connection file, with the other arguments taking precedence. An identity specified in the arguments
+    /// replaces all identities in the file.
     pub(super) fn resolve(self, channel: Option<String>) -> Result<ConnectionFile, Failure> {
         let mut file = self.file_for(channel.as_deref())?;
         if let Some(text) = self
@@ -171,10 +173,10 @@ impl NodeArgs {
             .as_ref()
             .filter(|_| file.is_none() && self.msp.is_none())
         {
-            // Likely `-o FILE`, for which "--msp-id is missing" would mislead.
+            // The user probably meant `-o FILE`, so "--msp-id is missing" would be misleading.
             text.parse::<Address>().map_err(|error| {
                 Failure::usage(error)
-                    .hint("-o means --orderer in this command; name an output file with --output")
+                    .hint("-o means --orderer in this command; specify an output file with --output")
             })?;
         }
         let identities = match &mut file {
@@ -183,8 +185,9 @@ impl NodeArgs {
         };
         let missing = |what: &str| {
             Failure::usage(format!("{what} is missing")).hint(
-                "give a connection file with -c (orderer quickstart writes one), or --orderer, --channel, --msp and \
-                 --msp-id. The default connection file applies only if it lists the address of --orderer",
+                "specify a connection file with -c (orderer quickstart creates one), or pass --orderer, \
+                 --channel, --msp and --msp-id. The default connection file is used only if it lists the \
+                 --orderer address",
             )
         };
         let file_identity = file.as_ref().map(|file| file.identity.clone());

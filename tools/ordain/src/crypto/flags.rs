@@ -13,15 +13,15 @@ use super::{Failure, members, output};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    next_help_heading = "Organisations, without a file",
+    next_help_heading = "Organisation options (without a config file)",
     group(ArgGroup::new("organisations").args(["orderer_org", "org"]).multiple(true))
 )]
 pub(super) struct OrgFlags {
-    /// Organisation that runs orderers: MSP id, domain, number of nodes (1) and users (0). Nodes are named
+    /// Orderer organisation: MSP id, domain, number of nodes (default 1) and users (default 0). Nodes are named
     /// orderer0.DOMAIN, orderer1.DOMAIN, ... May be repeated.
     #[arg(long, value_name = "MSPID:DOMAIN[:nodes=N][:users=N]")]
     orderer_org: Vec<OrgArg>,
-    /// Organisation that uses channels: MSP id, domain, number of users (1) and peers (0). Users are named
+    /// Application organisation: MSP id, domain, number of users (default 1) and peers (default 0). Users are named
     /// User1@DOMAIN, ... May be repeated.
     #[arg(long, value_name = "MSPID:DOMAIN[:users=N][:peers=N]")]
     org: Vec<OrgArg>,
@@ -82,14 +82,14 @@ impl FromStr for OrgArg {
             let (key, number) = part.split_once('=').unwrap_or((part, ""));
             let number = number
                 .parse()
-                .map_err(|_| format!("{part:?} should be {key}=NUMBER"))?;
+                .map_err(|_| format!("invalid option {part:?}: expected {key}=NUMBER"))?;
             if i64::from(number) > COUNT_MAX {
                 return Err(format!("{part:?} exceeds the limit of {COUNT_MAX}"));
             }
             match key {
                 "nodes" | "peers" => org.nodes = Some(number),
                 "users" => org.users = Some(number),
-                _ => return Err(format!("{key:?} is neither nodes, peers nor users")),
+                _ => return Err(format!("unknown option {key:?}: expected nodes, peers or users")),
             }
         }
         Ok(org)
@@ -105,7 +105,8 @@ impl OrgArg {
     pub(crate) fn check_name(&self) -> Result<(), String> {
         configtx::tree::check_key(&self.msp_id).map_err(|error| {
             let id = &self.msp_id;
-            format!("{id:?} cannot name an organisation in a channel config: {error}; use only ASCII letters, digits, '.' and '-'")
+            format!("{id:?} is not a valid organisation name in a channel config: {error}; use only ASCII letters, \
+                 digits, '.' and '-'")
         })
     }
 
@@ -114,7 +115,7 @@ impl OrgArg {
         self.nodes.is_some()
     }
 
-    /// Describes its identities. `names` are additional names of its nodes.
+    /// Returns the specification of the organisation's identities. `names` are additional names for its nodes.
     pub(crate) fn spec(&self, kind: OrgKind, key: KeyType, names: &[&str]) -> OrgSpec {
         let (prefix, nodes, users) = match kind {
             OrgKind::Orderer => ("orderer", self.nodes.unwrap_or(1), self.users.unwrap_or(0)),
@@ -138,7 +139,8 @@ impl OrgFlags {
         root: &Path,
         make: impl Fn(&Path, &[OrgSpec]) -> Result<Vec<OrgPaths>, Failure>,
     ) -> Result<(), Failure> {
-        // A configtx.yaml can still use such an id, under another name.
+        // An id that is not a valid name causes only a warning, because a configtx.yaml can give the organisation a
+        // different name.
         let typed = self.orderer_org.iter().chain(&self.org);
         output::warn(&typed.filter_map(|org| org.check_name().err()).collect::<Vec<_>>());
         let orgs = self.orgs();
@@ -200,7 +202,7 @@ mod tests {
     type Make = fn(&Path, &[OrgSpec], SystemTime) -> Result<Vec<OrgPaths>, CryptoError>;
 
     #[test]
-    fn organisations_are_read_part_by_part() {
+    fn organisation_argument_is_parsed_by_parts() {
         let org: OrgArg = "Org1MSP:org1.test:users=2:peers=3".parse().unwrap();
         assert_eq!(
             (org.msp_id.as_str(), org.domain.as_str()),
@@ -222,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_names_are_rejected_where_they_are_typed() {
+    fn invalid_names_are_rejected_when_parsing() {
         for name in ["*.org.test", "o1.svc.", "::1", "[::1]", "10.0.0.1"] {
             assert!(host_name(name).is_ok(), "{name}");
         }
@@ -239,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_call_adds_organisations_and_replaces_none_by_itself() {
+    fn second_run_adds_organisations_without_replacing() {
         let root = tempfile::tempdir().unwrap();
         let call = |org: &str, make: Make| {
             let flags = OrgFlags {

@@ -23,13 +23,13 @@ const FLAGS_TREE: &str = "crypto";
 
 /// Create identities: organisations with certificate authorities, nodes and users.
 ///
-/// Each organisation gets a folder with two authorities (signing, TLS), an administrator, and its nodes and users, with
-/// the layout of cryptogen. Keys are PKCS#8, readable only by their owner. Existing files are never deleted or
-/// overwritten, and a run that fails leaves nothing behind.
+/// Each organisation gets a folder in cryptogen's layout, with two CAs (signing and TLS), an administrator, and its
+/// nodes and users. Keys are PKCS#8 and readable only by their owner. Existing files are never deleted or overwritten,
+/// and a failed run leaves nothing behind.
 ///
-/// Flags say what to create, or a crypto-config.yaml: --config.
+/// Specify the organisations with flags, or pass a crypto-config.yaml file with --config.
 ///
-/// For trials and tests. In production, keep the keys of certificate authorities elsewhere.
+/// Intended for evaluation and testing. In production, store the CA keys separately.
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -61,17 +61,18 @@ enum Action {
     Generate(Generate),
     Extend(Extend),
     Renew(renew::Args),
-    /// Print a crypto-config.yaml to start from, with all keys explained.
+    /// Print a crypto-config.yaml template that documents every key.
     ///
     /// Example: ordain crypto template > crypto-config.yaml
     #[command(visible_alias = "showtemplate")]
     Template,
 }
 
-/// Create organisations. Without --config and organisations: those of the template.
+/// Create organisations; without --config or organisation flags, use the template.
 ///
-/// With a file, keys are ECDSA (P-256) unless it says otherwise; with flags, P-256 for orderer organisations and
-/// Ed25519 for the others, unless --key says otherwise. With a file, the domain of each peer organisation is printed.
+/// With a config file, keys default to ECDSA (P-256). With flags, they default to P-256 for orderer organisations and
+/// Ed25519 for the others; --key overrides this. When a config file is used, the command prints the domain of each peer
+/// organisation.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto generate --config crypto-config.yaml --output crypto-config
@@ -81,32 +82,32 @@ enum Action {
 Create them again, keeping the old ones as crypto-config/.../DOMAIN.old:
   ordain crypto generate --config crypto-config.yaml --replace")]
 struct Generate {
-    /// crypto-config.yaml; ordain crypto template prints one.
+    /// Path to crypto-config.yaml; run ordain crypto template for an example.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["orderer_org", "org", "key", "san"])]
     config: Option<PathBuf>,
     #[command(flatten)]
     flags: OrgFlags,
-    /// Folder to create them in [default: crypto, with a file crypto-config].
-    #[arg(long, visible_alias = "out", value_name = "DIR", help_heading = "Options")]
+    /// Output folder [default: crypto, or crypto-config when using a file].
+    #[arg(long, visible_alias = "out", value_name = "DIR", help_heading = None)]
     output: Option<PathBuf>,
-    /// Replace existing organisations: their folder is renamed to DOMAIN.old. The new authorities do not vouch for
-    /// the old identities.
-    #[arg(long, help_heading = "Options")]
+    /// Replace existing organisations, renaming their folders to DOMAIN.old. The old identities are not valid under the
+    /// new CAs.
+    #[arg(long, help_heading = None)]
     replace: bool,
 }
 
-/// Add organisations, nodes and users that the file lists and the folder does not have yet.
+/// Add the organisations, nodes and users from the config file that do not exist yet.
 ///
-/// The existing authorities issue the new certificates. Their roles, and names such as localhost, are those of the organisation's
-/// other nodes, whatever the file says. Existing files are not changed.
+/// The existing CAs issue the new certificates. Roles and additional names such as localhost are copied from the
+/// organisation's other nodes, regardless of the file. Existing files are not changed.
 ///
-/// ordain network add-node does all that another node of a network needs.
+/// To add a node to a network in one step, use ordain network add-node.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   Raise a Count in crypto-config.yaml, or add an organisation; then
     ordain crypto extend --config crypto-config.yaml --input crypto-config")]
 struct Extend {
-    /// crypto-config.yaml with everything that should exist.
+    /// Path to a crypto-config.yaml that lists both the existing and the new identities.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     /// Folder with the existing organisations.
@@ -124,10 +125,11 @@ impl Args {
                 config::TEMPLATE.trim_end(),
                 &json!({"template": config::TEMPLATE}),
             ),
-            None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation is given").hint(
-                "name one with --orderer-org MSPID:DOMAIN or --org MSPID:DOMAIN, or give a --config FILE; \
-                 ordain crypto template prints one",
-            )),
+            None if self.generate.asks_for_nothing() => Err(Failure::usage("no organisation specified")
+                .hint(
+                    "pass --orderer-org MSPID:DOMAIN, --org MSPID:DOMAIN or --config FILE; run ordain crypto \
+                 template for an example config file",
+                )),
             None => self.generate.run(),
         }
     }
@@ -145,7 +147,7 @@ impl Generate {
             crypto::make
         };
         let make = |root: &Path, orgs: &[OrgSpec]| {
-            make(root, orgs, SystemTime::now()).map_err(|error| explain(error, "or give --replace"))
+            make(root, orgs, SystemTime::now()).map_err(|error| explain(error, "or pass --replace"))
         };
         if !self.flags.is_empty() {
             let root = self.output.unwrap_or_else(|| FLAGS_TREE.into());
@@ -155,7 +157,9 @@ impl Generate {
         let orgs = if let Some(file) = &self.config {
             read(file)?
         } else {
-            eprintln!("no --config and no organisation: creating those of ordain crypto template");
+            eprintln!(
+                "no config file or organisation specified; using the default template (see ordain crypto template)"
+            );
             config::template()?
         };
         let mut created = Vec::new();
@@ -188,7 +192,7 @@ impl Extend {
     }
 }
 
-/// Reads a file. An empty one is valid, as in cryptogen, but gets a warning.
+/// Reads a crypto-config.yaml file. An empty file is valid, as in cryptogen, but causes a warning.
 fn read(file: &Path) -> Result<Vec<OrgSpec>, Failure> {
     let config = CryptoConfig::read(file)?;
     output::warn(&config.warnings);
@@ -228,7 +232,7 @@ fn members(org: &OrgSpec) -> String {
 fn explain(error: CryptoError, way_out: &str) -> Failure {
     match error {
         CryptoError::Exists { .. } => Failure::new(error).hint(format!(
-            "ordain crypto extend --config FILE adds to it; {way_out} to replace it and keep the old one"
+            "use ordain crypto extend --config FILE to add to it; {way_out} to replace it and keep the old one"
         )),
         other => other.into(),
     }

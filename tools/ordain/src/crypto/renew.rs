@@ -12,20 +12,20 @@ use serde::Serialize;
 use super::{FLAGS_TREE, Failure};
 use crate::{files, output};
 
-/// Mode of a new file; the old one has its own.
+/// Mode of a new file; an existing file keeps its mode.
 const FILE_MODE: u32 = 0o644;
 const KEY_MODE: u32 = 0o600;
 /// Certificates of a node or user in its folder.
 const TLS: [&str; 2] = ["tls/server.crt", "tls/client.crt"];
 const ENROLMENT: &str = "msp/signcerts";
-/// An authority that ends sooner should be replaced, which takes updates of all channels.
+/// A CA that expires sooner than this should be replaced, which requires updating all channels.
 const AUTHORITY_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 
-/// Renew certificates for ten more years, with the same names, and with the same keys or new TLS keys.
+/// Renew certificates for ten years, keeping their names and optionally replacing the TLS keys.
 ///
-/// The CA that issued the old certificates signs the new ones, so its key must be in the folder of identities. A node reloads TLS
-/// certificates automatically, and uses a new enrolment certificate (signcerts) after its next start. Channels need no update unless
-/// the key changes: after --new-key, run ordain config rotate.
+/// The CA that issued the old certificates signs the new ones, so its key must be in the --crypto folder. A node
+/// reloads TLS certificates automatically, and uses a new enrolment certificate (signcerts) after a restart. Channel
+/// configs need to be updated only if the key changes: after --new-key, run ordain config rotate.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew orderer1                        all certificates of this node
@@ -36,7 +36,7 @@ pub(super) struct Args {
     /// Certificate (PEM), or folder of a node or user.
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// Folder with the organisations and the keys of their authorities.
+    /// Folder with the organisations and their CA keys.
     #[arg(long, value_name = "DIR", default_value = FLAGS_TREE)]
     crypto: PathBuf,
     /// Also replace the TLS keys, and keep the old files as NAME.old. Enrolment certificates in a folder are left unchanged.
@@ -79,7 +79,7 @@ fn is_enrolment(file: &Path) -> bool {
 fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, Failure> {
     if certificates.is_empty() {
         return Err(Failure::new("no TLS certificate was found")
-            .hint("name the folder of a node, or its tls/server.crt"));
+            .hint("specify the folder of a node, or its tls/server.crt"));
     }
     let mut issued = BTreeMap::new();
     for file in certificates {
@@ -105,7 +105,7 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
             expires: end.to_string(),
         });
     }
-    eprintln!("next, before any of these nodes restarts: ordain config rotate");
+    eprintln!("before restarting any of these nodes, run: ordain config rotate");
     Ok(renewals)
 }
 
@@ -120,10 +120,10 @@ fn key_file(certificate: &Path) -> Result<PathBuf, Failure> {
         certificate.display(),
         key.display()
     ))
-    .hint("--new-key replaces TLS keys that are stored beside their certificates, such as tls/server.key"))
+    .hint("--new-key requires the TLS key to be stored next to its certificate, for example tls/server.key"))
 }
 
-/// Never overwrites an earlier copy: a channel may still list that key.
+/// Saves a backup copy of `file`. An earlier copy is never overwritten, because a channel may still list that key.
 fn keep_copy(file: &Path) -> Result<(), Failure> {
     let mut copy = file.with_added_extension("old");
     for number in 2_u32.. {
@@ -148,7 +148,7 @@ fn certificates(path: &Path) -> Result<Vec<PathBuf>, Failure> {
         .collect();
     if found.is_empty() {
         let text = format!("{} has neither tls/server.crt nor {ENROLMENT}", path.display());
-        return Err(Failure::new(text).hint("name the folder of a node or user, or a certificate"));
+        return Err(Failure::new(text).hint("specify the folder of a node or user, or a certificate"));
     }
     Ok(found)
 }
@@ -165,7 +165,7 @@ fn renew(crypto: &Path, file: &Path) -> Result<Renewal, Failure> {
         Ok(renewed) => renewed,
         Err(RenewalError::AuthorityExpires { end }) if is_far_away(&end) => {
             output::step(format!(
-                "{}: unchanged, valid as long as its authority, until {end}",
+                "{}: unchanged; already valid until its CA expires on {end}",
                 file.display()
             ))?;
             return Ok(renewal(false, end));
@@ -187,11 +187,12 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
     let failure = Failure::new(format!("{}: {error}", file.display()));
     match error {
         RenewalError::NoAuthority { .. } => failure.hint(
-            "name the folder with that authority and its key with --crypto, or have whoever keeps the key issue a certificate for the \
-             same key",
+            "use --crypto to specify the folder with that CA and its key, or ask the CA's operator to issue \
+             a certificate for the same key",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
-            "before an authority expires, begin with a new one: ordain config set-org-msp takes an MSP folder with both",
+            "add a new CA before the old one expires: run ordain config set-org-msp with an MSP folder that \
+             contains both CAs",
         ),
         RenewalError::NotPem | RenewalError::Crypto(_) => failure,
     }
@@ -205,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_certificates_in_the_folder_of_a_node_are_renewed() {
+    fn all_certificates_in_node_folder_are_renewed() {
         let root = tempfile::tempdir().unwrap();
         let now = SystemTime::now();
         let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::Ed25519);
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_that_ends_soon_is_an_error() {
+    fn renewal_fails_if_ca_expires_soon() {
         let root = tempfile::tempdir().unwrap();
         let org = OrgSpec::new(OrgKind::Orderer, "a.test", KeyType::Ed25519).with_node("o1", &[]);
         let long_ago = SystemTime::now() - Duration::from_hours(3600 * 24);

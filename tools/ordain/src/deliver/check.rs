@@ -1,5 +1,5 @@
-//! Verifies delivered blocks: from the genesis block on if the connection file names one. Otherwise the first config
-//! is trusted, and the user told so.
+//! Verifies delivered blocks, from the genesis block if the connection file names one. Otherwise the first config is
+//! trusted, and the summary reports that.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {
     let decoded = sealed.decode().map_err(VerifyError::from)?;
     block::last_config(&decoded).map_err(|error| {
         Failure::new(format!(
-            "block {} does not name its config: {error}",
+            "block {} has no valid last config index: {error}",
             sealed.number()
         ))
     })
@@ -32,10 +32,10 @@ fn check_same(known: &SealedBlock, got: &SealedBlock) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new(format!(
-        "block {} of this node is not the one in the genesis file",
+        "block {} on this node differs from the genesis file",
         got.number()
     ))
-    .hint("the node serves another channel of this name, or the connection file is of another network"))
+    .hint("the node serves a different channel with the same name, or the connection file belongs to another network"))
 }
 
 /// Explains why the block before `first` cannot be fetched; most often the chain is shorter.
@@ -45,7 +45,7 @@ async fn missing_block(node: &Node, first: BlockNumber, error: DeliverError) -> 
             "block {first} does not exist yet: the newest block is {}",
             newest.number()
         ))
-        .hint("--from next --follow waits for new blocks"),
+        .hint("pass --from next --follow to wait for new blocks"),
         _ => error.into(),
     }
 }
@@ -96,7 +96,10 @@ impl Check {
             verify_signatures(&decoded, verifier.bundle()).map_err(VerifyError::from)?;
         }
         let trust = match known {
-            Some(_) => format!("block {} fits the config in the genesis file", previous.number()),
+            Some(_) => format!(
+                "block {} was verified against the config in the genesis file",
+                previous.number()
+            ),
             None => format!("the config in block {number} was not verified"),
         };
         Ok(Self {
@@ -114,7 +117,7 @@ impl Check {
 
     fn from_genesis(known: Option<SealedBlock>) -> Self {
         let trust = match known {
-            Some(_) => "block 0 is the one in the genesis file",
+            Some(_) => "block 0 matches the genesis file",
             None => "block 0 was not verified",
         };
         Self {

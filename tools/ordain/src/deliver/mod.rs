@@ -26,12 +26,13 @@ pub(super) use check::read_block;
 
 /// Read the blocks of a channel, and verify them.
 ///
-/// Each block's link to the one before it, its data hash and its orderers' signatures are verified under the config in
-/// force, from the genesis block on if the connection file names one. The last line says what was verified. If a block
-/// does not verify, the command ends with exit status 1.
+/// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
+/// that block, starting from the genesis block if the connection file specifies one. The last line reports what was
+/// verified. If verification fails, the command exits with status 1.
 ///
-/// Blocks come from a node that orders the channel. If none does, for example without a majority, they come from one that
-/// has them, and a message says that newer ones may exist. --follow then waits until the channel orders again.
+/// Blocks are read from a node that is ordering the channel. If no such node is available, for example after quorum
+/// loss, they are read from any node that stores them, with a warning that newer blocks may exist. --follow then waits
+/// until ordering resumes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain deliver -c ordain-quickstart/connection.json                    all existing blocks
@@ -40,10 +41,11 @@ pub(super) use check::read_block;
   ordain deliver -c connection.json --from 5 --to 9 --json | jq .entries[].tx_id
   ordain deliver -c connection.json --from 5 --to 5 --save block-5.block")]
 pub(super) struct Args {
-    /// First block: oldest, newest, next (the first new one), or a number.
+    /// First block to read: oldest, newest, next (the next block to be created), or a block number.
     #[arg(long, value_name = "BLOCK", default_value = "oldest")]
     from: From,
-    /// Last block: newest (as of now), or a number; the command waits until that block exists.
+    /// Last block to read: newest (when the command starts), or a block number; the command waits until that block
+    /// exists.
     #[arg(
         long,
         value_name = "BLOCK",
@@ -54,16 +56,17 @@ pub(super) struct Args {
     /// Keep waiting for new blocks.
     #[arg(short, long)]
     follow: bool,
-    /// How long to wait for one block, such as 10s [default: no limit].
+    /// Maximum time to wait for each block, such as 10s [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
-    /// Output format [default: table on a terminal, json elsewhere].
+    /// Output format [default: table on a terminal, otherwise json].
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// The same as --format json.
+    /// Equivalent to --format json.
     #[arg(long, conflicts_with = "format")]
     json: bool,
-    /// Also save each block as it came: to this file, or if its name has {}, to one file for each block number.
+    /// Also save the raw blocks to this file. If the name contains {}, it is replaced with the block number and each
+    /// block is saved separately.
     #[arg(long, visible_alias = "output", value_name = "FILE")]
     save: Option<PathBuf>,
     /// Skip verification.
@@ -92,7 +95,7 @@ impl FromStr for From {
             number => number
                 .parse()
                 .map(Self::Number)
-                .map_err(|_| format!("{number:?} should be oldest, newest, next or a number")),
+                .map_err(|_| format!("invalid block {number:?}: expected oldest, newest, next or a number")),
         }
     }
 }
@@ -112,18 +115,18 @@ impl FromStr for To {
             number => number
                 .parse()
                 .map(Self::Number)
-                .map_err(|_| format!("{number:?} should be newest or a number")),
+                .map_err(|_| format!("invalid block {number:?}: expected newest or a number")),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// A line for each block, and one for each envelope.
+    /// One line per block and one line per envelope.
     Table,
-    /// A line for each block.
+    /// One line per block.
     Blocks,
-    /// One JSON object a line, with all data as base64.
+    /// One JSON object per line, with all data as base64.
     Json,
 }
 
@@ -133,7 +136,7 @@ impl Args {
         let format = self.chosen_format();
         let file = self.connection.resolve()?;
         let targets = file.targets()?;
-        // Files first, so that mistakes in them are reported without a node.
+        // Read the files first, so that errors in them are reported without contacting a node.
         let signer = file.signer()?;
         let reached = connect_to_read(&targets, &signer).await?;
         let node = Node {
@@ -150,7 +153,7 @@ impl Args {
             };
             Ok::<_, Failure>((first, last, check))
         };
-        let answer = format!("an answer from {}", reached.address);
+        let answer = format!("a response from {}", reached.address);
         let (first, last, mut check) = wait.until(answer, begin).await??;
         let mut printer = Printer {
             format,
@@ -170,11 +173,11 @@ impl Args {
 }
 
 impl Args {
-    /// A node would answer `NOT_FOUND`, which does not explain the mistake.
+    /// Rejects a reversed range. A node would return `NOT_FOUND`, which does not explain the mistake.
     fn check_order(&self) -> Result<(), Failure> {
         match (self.from, self.to) {
             (From::Number(from), To::Number(to)) if from > to => Err(Failure::usage(format!(
-                "--from {from} comes after --to {to}: there is no block to read"
+                "invalid block range: --from {from} is greater than --to {to}"
             ))),
             _ => Ok(()),
         }
@@ -224,7 +227,8 @@ struct Node {
 }
 
 impl Node {
-    /// Replaces names by numbers, so that a reconnect continues at the right block. No last block means no end.
+    /// Resolves symbolic positions to block numbers, so that a reconnect resumes at the right block. Without a last
+    /// block, the range is unbounded.
     async fn range(
         &self,
         from: From,
@@ -270,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_are_names_or_numbers() {
+    fn positions_parse_as_names_or_numbers() {
         assert_eq!("oldest".parse(), Ok(From::Oldest));
         assert_eq!("12".parse(), Ok(From::Number(12)));
         assert_eq!("newest".parse(), Ok(To::Newest));

@@ -13,16 +13,17 @@ use crate::{Failure, admin_tls};
 pub(super) struct Source {
     file: ConnectionFile,
     blocks: Blocks,
-    /// The orderer that the user was last told.
+    /// The orderer last reported to the user.
     from: Address,
-    /// Whether the user was last told that no orderer orders the channel.
+    /// Whether the last notice reported that no orderer is ordering the channel.
     is_stale: bool,
     wait: Wait,
 }
 
 impl Source {
-    /// Starts with block `first` from the orderer `reached`. Verifies blocks only on a BFT channel, where one orderer cannot be
-    /// trusted; with `uses_genesis`, from the connection file's genesis block on.
+    /// Opens a stream that starts at block `first` on the orderer `reached`. Blocks are verified here only on a BFT
+    /// channel, where a single orderer cannot be trusted. If `uses_genesis` is set, verification starts from the
+    /// genesis block in the connection file.
     pub(super) async fn open(
         file: &ConnectionFile,
         reached: &ConnectedOrderer,
@@ -61,10 +62,10 @@ impl Source {
             }
             block => block?,
         };
-        let block = block.ok_or_else(|| Failure::new("the program is about to end"))?;
+        let block = block.ok_or_else(|| Failure::new("the command is shutting down"))?;
         let from = self.blocks.orderer();
         if *from != self.from {
-            eprintln!("{} delivers no more blocks; continuing with {from}", self.from);
+            eprintln!("{} stopped delivering blocks; continuing with {from}", self.from);
             self.from = from.clone();
         }
         Ok(block)
@@ -82,7 +83,7 @@ async fn gap(file: &ConnectionFile, due: BlockNumber) -> Failure {
         None => Failure::new(format!(
             "block {due} is missing: {cause}, or the channel was removed"
         ))
-        .hint("ordain channel info shows the first block of a node; continue there with --from"),
+        .hint("run ordain channel info to find the node's first block, and pass that number to --from"),
     }
 }
 
@@ -97,7 +98,7 @@ async fn first_stored(file: &ConnectionFile) -> Option<u64> {
     firsts.into_iter().min()
 }
 
-/// The next block. Prints meanwhile if the channel is ordered no longer, or again.
+/// Receives the next block, and reports when ordering stalls or resumes in the meantime.
 async fn receive(blocks: &mut Blocks, is_stale: &mut bool) -> Result<Option<SealedBlock>, Error> {
     loop {
         match timeout(NOTICE_DELAY, blocks.next()).await {
@@ -112,10 +113,10 @@ async fn receive(blocks: &mut Blocks, is_stale: &mut bool) -> Result<Option<Seal
         let from = blocks.orderer();
         if *is_stale {
             eprintln!(
-                "no node orders the channel at the moment; waiting at {from}, and there may be newer blocks"
+                "no node is currently ordering the channel, so there may be newer blocks; waiting on {from}"
             );
         } else {
-            eprintln!("the channel is ordered again; continuing with {from}");
+            eprintln!("ordering has resumed; continuing with {from}");
         }
     }
 }

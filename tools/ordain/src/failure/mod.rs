@@ -29,16 +29,16 @@ use crate::connect::default_file;
 
 /// Advice for a block that does not verify.
 const DISTRUST: &str =
-    "do not trust this node's answers: compare the block with another node's, and with your genesis block";
+    "do not trust this node: compare the block with another node's, and with your genesis block";
 
 /// Advice for a block that a node cannot read.
-const DAMAGED: &str =
-    "ordain doctor names the block; docs/operating/recover.md#damaged-blocks says how to replace it";
+const DAMAGED: &str = "run ordain doctor to identify the corrupt block, and see docs/operating/recover.md#damaged-blocks to replace it";
 
-const MSP_FOLDER: &str = "an MSP folder has the user's certificate in signcerts and the key in keystore";
+const MSP_FOLDER: &str =
+    "an MSP folder must contain the user's certificate in signcerts and the private key in keystore";
 
-const NOT_FOUND: &str = "the block is pruned and in no readable archive, or the node lacks the channel; ordain channel list shows \
-                         what the node has, and --from starts at a later block";
+const NOT_FOUND: &str = "the block was pruned and is not in a readable archive, or the node has not joined the channel; check the \
+     node's channels with ordain channel list, or start at a later block with --from";
 
 /// Prints a failure, and names the connection file if it was chosen by default.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
@@ -68,6 +68,7 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
         .or_else(|| error.downcast_ref().map(configtx_yaml))
         .or_else(|| error.downcast_ref().map(connection_file))
         .or_else(|| error.downcast_ref().map(deliver))
+        .or_else(|| error.downcast_ref().map(node))
         .or_else(|| error.downcast_ref().map(client_library))
         .or_else(|| error.downcast_ref().map(read))
         .or_else(|| error.downcast_ref().map(verify))
@@ -85,12 +86,13 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
         .or_else(|| error.downcast_ref().map(refused::broadcast))
 }
 
-/// Advice for a broken connection: `otherwise`, unless the node has asked for a client certificate and got none.
+/// Returns advice for a broken connection: `otherwise`, unless the node requested a client certificate and none was
+/// sent.
 fn unless_certificate_required(error: &impl Display, otherwise: &'static str) -> &'static str {
     let text = error.to_string().to_lowercase().replace(' ', "");
     if text.contains("certificaterequired") {
-        "the node requires a client certificate: give --client-cert and --client-key, or certificate and key in the \
-         connection file"
+        "the node requires a client certificate: pass --client-cert and --client-key, or set certificate and \
+         key in the connection file"
     } else {
         otherwise
     }
@@ -102,25 +104,25 @@ fn connect(error: &ConnectError) -> Failure {
             "is the node running, and is this the address of its general listener?"
         }
         ConnectError::Tls { .. } => {
-            "check that --ca is the TLS authority of the node, that the address is a name in its certificate \
-             (else give --server-name), and whether the node requires a client certificate (--client-cert, \
-             --client-key)"
+            "check that --ca is the node's TLS CA and that the node's certificate is valid for this address \
+             (otherwise pass --server-name); if the node requires a client certificate, pass --client-cert \
+             and --client-key"
         }
-        ConnectError::Name(_) => "give a host name with --server-name",
+        ConnectError::Name(_) => "specify a host name with --server-name",
         ConnectError::Http { .. } => {
-            "does the node use TLS on this port (then give --ca), or is it the admin listener?"
+            "pass --ca if the node uses TLS on this port, and check that the address is not the admin listener"
         }
     };
     Failure::new(error).hint(unless_certificate_required(error, hint))
 }
 
 fn manifest(error: &ManifestError) -> Failure {
-    Failure::new(error).hint("give a folder that ordain crypto created with --orderer-org and --org")
+    Failure::new(error).hint("specify a folder that ordain crypto created with --orderer-org and --org")
 }
 
 fn msp_folder(error: &MspFolderError) -> Failure {
     match error {
-        // It says what to do itself.
+        // This error already includes the next step.
         MspFolderError::Read { path, .. } if path.ends_with(PKCS11_FILE) => Failure::new(error),
         _ => Failure::new(error).hint(MSP_FOLDER),
     }
@@ -136,7 +138,7 @@ fn yaml(error: &YamlError) -> Failure {
 fn configtx_yaml(error: &ConfigtxError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        ConfigtxError::NotFound { .. } => failure.hint("give --config FILE or --config-path DIR"),
+        ConfigtxError::NotFound { .. } => failure.hint("pass --config FILE or --config-path DIR"),
         _ => failure,
     }
 }
@@ -149,28 +151,31 @@ fn connection_file(error: &ConnectionFileError) -> Failure {
             return Failure::new(error);
         }
         ConnectionFileError::Io { .. } => {
-            "check the path; relative ones start from the working folder, and inside a connection file from its \
-             folder. orderer quickstart writes such a file, FOLDER/connection.json"
+            "check the path; relative paths are resolved against the working directory, or against the \
+             connection file's folder if they appear in that file. Run orderer quickstart to create \
+             FOLDER/connection.json"
         }
         ConnectionFileError::Parse { .. } => {
-            "it should be JSON with the keys channel, identity, orderers, and optionally genesis, identities, tls, \
-             admin_tls, operations_tls"
+            "expected JSON with the keys channel, identity, orderers, and optionally genesis, identities, \
+             tls, admin_tls, operations_tls"
         }
         ConnectionFileError::Channel { .. } => {
-            "a channel's name is a lower-case letter, then lower-case letters, digits, dots and dashes"
+            "a channel name must start with a lower-case letter and contain only lower-case letters, digits, \
+             dots and dashes"
         }
         ConnectionFileError::NoAddress(_) => {
-            "list it under orderers in the connection file, or give --orderer or --admin"
+            "add the address under orderers in the connection file, or pass --orderer or --admin"
         }
-        ConnectionFileError::HalfPair => "give --client-cert and --client-key together",
+        ConnectionFileError::HalfPair => "pass --client-cert and --client-key together",
         ConnectionFileError::Address(_) => {
-            "give host and port, such as localhost:7050; where -o means --orderer, name an output file with --output"
+            "specify a host and port, such as localhost:7050; in commands where -o means --orderer, specify \
+             an output file with --output"
         }
         ConnectionFileError::Tls {
             source: TlsError::Pair(_),
             ..
-        } => "give certificate and key of one pair",
-        ConnectionFileError::Tls { .. } => "authorities, certificate and key should be PEM files",
+        } => "specify a matching certificate and key",
+        ConnectionFileError::Tls { .. } => "the CA certificates, certificate and key must be PEM files",
         ConnectionFileError::Identity(error) => return msp_folder(error),
         ConnectionFileError::Admin(_) => return Failure::new(error),
     };
@@ -184,13 +189,20 @@ fn deliver(error: &DeliverError) -> Failure {
         DeliverError::Refused { status: 403 } => failure.hint("check --msp, --msp-id and the channel"),
         DeliverError::Refused { status: 500 } => failure.hint(DAMAGED),
         DeliverError::Refused { status: 503 } => {
-            failure.hint("ordain channel info shows the node's status in the channel")
+            failure.hint("run ordain channel info to check the node's status in the channel")
         }
         DeliverError::Broken { .. } => failure.hint(unless_certificate_required(
             error,
-            "is the node still running? --from continues from any block",
+            "check that the node is still running, then resume with --from",
         )),
         _ => failure,
+    }
+}
+
+fn node(error: &sdk::blocks::ReadError) -> Failure {
+    match error {
+        sdk::blocks::ReadError::Connect(error) => connect(error),
+        sdk::blocks::ReadError::Deliver(error) => deliver(error),
     }
 }
 
@@ -198,14 +210,14 @@ fn client_library(error: &sdk::Error) -> Failure {
     match error {
         sdk::Error::File(error) => connection_file(error),
         sdk::Error::Unavailable { reason } => {
-            Failure::new(reason).hint("is a node still running? --from continues from any block")
+            Failure::new(reason).hint("check that at least one node is running, then resume with --from")
         }
         sdk::Error::Refused { status, .. } if status == "INTERNAL_SERVER_ERROR" => {
             Failure::new(error).hint(DAMAGED)
         }
         sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => Failure::new(error).hint(NOT_FOUND),
         sdk::Error::Refused { .. } => Failure::new(error).hint(
-            "check --msp, --msp-id and the channel's name; ordain channel list shows what the node has",
+            "check --msp, --msp-id and the channel name; run ordain channel list to see the node's channels",
         ),
         _ => Failure::new(error),
     }
@@ -219,7 +231,7 @@ fn read(error: &ReadError) -> Failure {
         }
         ReadError::Verify { .. } => Failure::new(error).hint(DISTRUST),
         ReadError::OtherGenesis { .. } => Failure::new(error).hint(
-            "the node serves another channel of this name, or the connection file is of another network",
+            "the node serves a different channel with the same name, or the connection file belongs to another network",
         ),
     }
 }
@@ -231,11 +243,10 @@ fn verify(error: &VerifyError) -> Failure {
 fn copy(error: &CopyError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        CopyError::Broken { .. } | CopyError::Newest { .. } => {
-            failure.hint("the file was not changed: keep it, and start a new copy under another name")
-        }
+        CopyError::Broken { .. } | CopyError::Newest { .. } => failure
+            .hint("the file was not changed; keep it, and start a new backup with a different file name"),
         CopyError::InUse { .. } => {
-            failure.hint("wait until the other one has finished; this one continues from there")
+            failure.hint("wait for the other backup to finish, then run the command again to resume")
         }
         CopyError::Disk { .. } => failure,
     }
@@ -244,7 +255,9 @@ fn copy(error: &CopyError) -> Failure {
 fn append(error: &AppendError) -> Failure {
     match error {
         AppendError::Verify(error) => verify(error),
-        AppendError::Disk(_) => Failure::new(error).hint("the copy is still valid; run the command again"),
+        AppendError::Disk(_) => {
+            Failure::new(error).hint("the backup file is still valid; run the command again")
+        }
     }
 }
 
@@ -258,9 +271,11 @@ fn fetch(error: &FetchError) -> Failure {
 fn wait(error: &WaitError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        WaitError::Overtaken { .. } => failure.hint("repeat the command: it then starts from the new config"),
+        WaitError::Overtaken { .. } => {
+            failure.hint("run the command again to apply the change to the new config")
+        }
         WaitError::Timeout { .. } => {
-            failure.hint("ordain config explain FILE shows whether the update still applies")
+            failure.hint("run ordain config explain FILE to check whether the update still applies")
         }
         _ => failure,
     }
@@ -273,7 +288,7 @@ fn load(error: &LoadError) -> Failure {
             deliver(source).with_message(format!("cannot follow channel {channel}: {source}"))
         }
         LoadError::TooLarge { .. } => Failure::usage(error)
-            .hint("send fewer or smaller ones (-n, --payload), or allow more with --memory"),
+            .hint("send fewer or smaller envelopes (-n, --payload), or raise the limit with --memory"),
         LoadError::Interrupted => Failure::interrupted(error),
         LoadError::Empty | LoadError::NotReached { .. } | LoadError::Signing(_) => Failure::new(error),
     }
@@ -283,7 +298,7 @@ fn json(error: &JsonError) -> Failure {
     let failure = Failure::new(error);
     match error {
         JsonError::UnknownType { .. } | JsonError::EnumType { .. } => {
-            failure.hint("ordain decode --list shows all types")
+            failure.hint("run ordain decode --list to see all supported types")
         }
         _ => failure,
     }
@@ -292,7 +307,7 @@ fn json(error: &JsonError) -> Failure {
 fn fill(error: &FillError) -> Failure {
     match error {
         FillError::Deliver(error) => deliver(error),
-        FillError::Index(_) => Failure::new(error).hint("--cache names another folder for it"),
+        FillError::Index(_) => Failure::new(error).hint("choose another folder for the index with --cache"),
         FillError::Silent | FillError::Emptied => Failure::new(error).hint("run the command again"),
     }
 }
@@ -301,7 +316,7 @@ fn console(error: &ordain_console::Error) -> Failure {
     match error {
         ordain_console::Error::Connection(error) => connection_file(error),
         ordain_console::Error::NeedsTls { .. } => Failure::usage(error)
-            .hint("give --tls-cert and --tls-key, or leave out --listen and put a proxy in front"),
+            .hint("pass --tls-cert and --tls-key, or omit --listen and use a reverse proxy"),
         ordain_console::Error::Tls(_) => Failure::new(error),
         ordain_console::Error::Listen { .. } => Failure::new(error).hint("choose another port with --port"),
     }
@@ -311,7 +326,7 @@ fn genesis(error: &GenesisSpecError) -> Failure {
     let failure = Failure::new(error);
     match error {
         GenesisSpecError::Ed25519Consenter { .. } => {
-            failure.hint("ordain crypto --key p256 makes identities that BFT takes")
+            failure.hint("create BFT-compatible identities with ordain crypto --key p256")
         }
         _ => failure,
     }
@@ -320,8 +335,8 @@ fn genesis(error: &GenesisSpecError) -> Failure {
 fn network(error: &NetworkError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        NetworkError::NoUser => failure.hint("give the first --org a user: users=1"),
-        NetworkError::Write { .. } => failure.hint("name a folder that you may write to"),
+        NetworkError::NoUser => failure.hint("add a user to the first --org: users=1"),
+        NetworkError::Write { .. } => failure.hint("choose a writable folder"),
         _ => failure,
     }
 }

@@ -1,4 +1,4 @@
-//! The channel from flags, with defaults for everything else.
+//! Builds the channel config from flags, with defaults for everything else.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -40,24 +40,24 @@ pub(super) const IDS: [&str; 13] = [
 ];
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Organisations and consensus from flags")]
+#[command(next_help_heading = "Organisation and consensus options")]
 pub(super) struct FlagArgs {
-    /// Folder that ordain crypto created, with all its organisations.
+    /// Folder created by ordain crypto; all organisations in it are included.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["orderer_org", "org", "endpoint", "consenter", "identity"])]
     crypto: Option<PathBuf>,
-    /// Address of a node of --crypto [default: NAME:7050]. May be repeated.
+    /// Address of a node in the --crypto folder [default: NAME:7050]. May be repeated.
     #[arg(long, value_name = "NAME=HOST:PORT", requires = "crypto")]
     node: Vec<KeyValue<String, Address>>,
-    /// Organisation that runs orderers, by its MSP folder. May be repeated.
+    /// Orderer organisation, specified by its MSP folder. May be repeated.
     #[arg(long, value_name = "MSPID=DIR")]
     orderer_org: Vec<KeyValue<String, PathBuf>>,
-    /// Organisation that uses the channel, by its MSP folder. May be repeated.
+    /// Application organisation, specified by its MSP folder. May be repeated.
     #[arg(long, value_name = "MSPID=DIR")]
     org: Vec<KeyValue<String, PathBuf>>,
-    /// Address of an orderer for clients, without --crypto. May be repeated.
+    /// Orderer address for clients, when --crypto is not used. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Vec<Address>,
-    /// Raft or BFT member and its TLS certificate (PEM), without --crypto. May be repeated.
+    /// Raft or BFT member and its TLS certificate (PEM), when --crypto is not used. May be repeated.
     #[arg(long, value_name = "HOST:PORT=FILE")]
     consenter: Vec<KeyValue<Address, PathBuf>>,
     /// Organisation and enrolment certificate (PEM) of a --consenter, for BFT. May be repeated.
@@ -66,7 +66,8 @@ pub(super) struct FlagArgs {
     /// Consensus type [default: solo for one node, etcdraft for several, bft with --identity].
     #[arg(long, value_enum)]
     consensus: Option<ConsensusArg>,
-    /// What peers must support to join the channel. `V2_0` is for those of Fabric 2.5 too, and for P-256 keys alone.
+    /// Capability that peers must support to join the channel. `V2_0` also admits Fabric 2.5 peers, but allows only
+    /// P-256 keys.
     #[arg(long, value_enum, value_name = "NAME", default_value_t = ChannelCapability::default())]
     capability: ChannelCapability,
     #[command(flatten)]
@@ -79,7 +80,7 @@ enum ConsensusArg {
     Solo,
     /// Raft with all nodes as members.
     Etcdraft,
-    /// Byzantine fault tolerance with all nodes as members, which need P-256 identities.
+    /// Byzantine fault tolerance with all nodes as members; requires P-256 identities.
     Bft,
 }
 
@@ -94,7 +95,7 @@ impl From<ConsensusArg> for ConsensusKind {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Blocks from flags")]
+#[command(next_help_heading = "Batch options")]
 struct BatchArgs {
     /// Maximum number of envelopes in a block.
     #[arg(long = "batch-max-count", value_name = "N", default_value_t = 500)]
@@ -105,7 +106,7 @@ struct BatchArgs {
     /// Preferred maximum size of a block in bytes.
     #[arg(long = "batch-preferred-bytes", value_name = "BYTES", default_value_t = 2 << 20)]
     preferred_bytes: u32,
-    /// How long a block's first envelope waits for others, such as 500ms or 2s. Without effect with BFT.
+    /// Maximum time to wait for more envelopes before cutting a block, such as 500ms or 2s. Has no effect with BFT.
     #[arg(long = "batch-timeout", value_name = "TIME", default_value = "2s", value_parser = duration)]
     timeout: Duration,
 }
@@ -122,7 +123,7 @@ where
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (key, value) = text.split_once('=').ok_or("it should contain an =")?;
+        let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
         let key = key.parse().map_err(|error| format!("{error}"))?;
         let value = value.parse().map_err(|error| format!("{error}"))?;
         Ok(Self(key, value))
@@ -153,7 +154,7 @@ impl FlagArgs {
         }
     }
 
-    /// The given consensus type, or the default for a channel of so many nodes.
+    /// Returns the given consensus type, or the default for this number of nodes.
     fn consensus(&self, nodes: usize) -> ConsensusArg {
         match self.consensus {
             Some(given) => given,
@@ -170,12 +171,10 @@ impl FlagArgs {
             None => self.spec_of_folders(channel)?,
         };
         if spec.orderer_orgs.is_empty() {
-            return Err(
-                Failure::usage("a channel needs an organisation that runs orderers").hint(
-                    "give --crypto DIR, or --orderer-org MSPID=DIR with --endpoint HOST:PORT, or --profile NAME \
-                     of a configtx.yaml",
-                ),
-            );
+            return Err(Failure::usage("a channel needs an orderer organisation").hint(
+                "pass --crypto DIR, or --orderer-org MSPID=DIR with --endpoint HOST:PORT, or --profile NAME \
+                 to use a profile from configtx.yaml",
+            ));
         }
         spec.batch = BatchSpec {
             max_message_count: self.batch.max_count,
@@ -194,7 +193,7 @@ impl FlagArgs {
     ) -> Result<GenesisSpec, Failure> {
         let known = |name: &String| manifest.organisations.iter().any(|org| org.nodes.contains(name));
         if let Some(KeyValue(name, _)) = self.node.iter().find(|KeyValue(name, _)| !known(name)) {
-            return Err(Failure::usage(format!("no organisation has a node {name}"))
+            return Err(Failure::usage(format!("no organisation has a node named {name}"))
                 .hint(format!("the nodes are: {}", all_nodes(manifest).join(", "))));
         }
         let nodes = orderer_nodes(manifest);
@@ -213,7 +212,7 @@ impl FlagArgs {
         Ok(spec)
     }
 
-    /// The address of the one among several `nodes` that orders a solo channel.
+    /// Returns the address of the node that orders a solo channel, if there are several `nodes`.
     fn solo_endpoint(&self, nodes: &[&str]) -> Result<Address, Failure> {
         let name = match &self.node[..] {
             [] => nodes[0],
@@ -221,7 +220,7 @@ impl FlagArgs {
             several => return Err(too_many_for_solo(several.len())),
         };
         output::warn(&[format!(
-            "this is a solo channel of {name} alone; for all {} nodes give --consensus etcdraft",
+            "this solo channel runs only on {name}; to use all {} nodes, pass --consensus etcdraft",
             nodes.len()
         )]);
         self.address_of(name)
@@ -238,7 +237,8 @@ impl FlagArgs {
             let default = default_address(name);
             if !is_given && !listed.contains(&default.as_str()) {
                 output::warn(&[format!(
-                    "{name} gets the default address {default}, but the network's nodes are at {}; give --node {name}=HOST:PORT",
+                    "using the default address {default} for {name}, but the network's nodes are at {}; pass \
+                     --node {name}=HOST:PORT",
                     listed.join(", ")
                 )]);
             }
@@ -293,7 +293,7 @@ impl FlagArgs {
         let given = self.identity.iter().find(|KeyValue(of, _)| of == address);
         let Some(KeyValue(_, enrolment)) = given else {
             let missing = format!("BFT needs the enrolment certificate of consenter {address}");
-            return Err(Failure::usage(missing).hint(format!("give --identity {address}=MSPID:FILE")));
+            return Err(Failure::usage(missing).hint(format!("pass --identity {address}=MSPID:FILE")));
         };
         Ok(BftConsenterSpec {
             msp_id: enrolment.msp_id.clone(),
@@ -308,8 +308,12 @@ fn default_address(node: &str) -> String {
 }
 
 fn too_many_for_solo(nodes: usize) -> Failure {
-    Failure::usage(format!("a solo channel has one node, but {nodes} are given")).hint(
-        "give --consensus etcdraft or bft (without --crypto, also a --consenter for each node), or name only one node",
+    Failure::usage(format!(
+        "a solo channel must have exactly one node, but {nodes} were specified"
+    ))
+    .hint(
+        "pass --consensus etcdraft or bft (without --crypto, also pass --consenter for each node), or \
+         specify only one node",
     )
 }
 
@@ -322,7 +326,7 @@ fn orderer_nodes(manifest: &Manifest) -> Vec<&str> {
         .collect()
 }
 
-/// Refuses identities that a channel with the capability `V2_0` does not take.
+/// Rejects Ed25519 identities, which a channel with capability `V2_0` does not accept.
 fn refuse_ed25519(root: &Path, manifest: &Manifest) -> Result<(), Failure> {
     let has_ed25519 = |org: &&ManifestOrg| {
         let paths = org.paths(root);
@@ -331,15 +335,15 @@ fn refuse_ed25519(root: &Path, manifest: &Manifest) -> Result<(), Failure> {
     };
     match manifest.organisations.iter().find(has_ed25519) {
         Some(org) => Err(Failure::usage(format!(
-            "{} has Ed25519 keys, which channels with --capability V2_0 do not take",
+            "{} has Ed25519 keys, which channels with --capability V2_0 do not accept",
             org.msp_id
         ))
-        .hint("make identities with ordain crypto --key p256")),
+        .hint("create identities with ordain crypto --key p256")),
         None => Ok(()),
     }
 }
 
-/// Makes the organisations that run nodes anew, with keys that BFT takes.
+/// Returns the command that recreates the orderer organisations with keys that BFT accepts.
 fn p256_command(root: &Path, manifest: &Manifest) -> String {
     let orgs = manifest.organisations.iter();
     let orgs = orgs.filter(|org| org.kind == OrgKind::Orderer).map(|org| {
@@ -372,7 +376,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_channel_for_peers_of_fabric_2_takes_no_ed25519_keys() {
+    fn capability_v2_rejects_ed25519_keys() {
         for (key, fits) in [(KeyType::P256, true), (KeyType::Ed25519, false)] {
             let root = tempfile::tempdir().unwrap();
             let org = OrgSpec::new(OrgKind::Peer, "org1.test", key);

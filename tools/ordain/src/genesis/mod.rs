@@ -17,14 +17,15 @@ use from_file::FileArgs;
 
 /// Create the genesis block of a channel.
 ///
-/// Either from flags: the organisations come from a folder that ordain crypto created, or from MSP folders, and
-/// everything else has the usual defaults: the clients of every organisation may write, a majority of the
-/// administrators changes the config, and the signature of any orderer makes a block valid, with BFT those of a quorum.
+/// With flags, the organisations come from a folder created by ordain crypto, or from MSP folders. Everything else uses
+/// defaults: clients of every organisation may write, a majority of the administrators can change the config, and a
+/// block needs the signature of any orderer, or of a quorum with BFT.
 ///
-/// Or from a profile of a configtx.yaml (see below).
+/// Alternatively, use a profile from configtx.yaml (see below).
 ///
-/// Warnings on standard error say why nodes could not join with the block. To join: ordain channel join. For another
-/// channel with the members of an existing one, ordain channel create does both steps.
+/// Problems that would prevent nodes from joining with the block are reported as warnings on standard error. To join
+/// nodes to the channel, run ordain channel join. To create and join a channel with the same members as an existing
+/// one, use ordain channel create.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "configtx.yaml:
   Without --config and --config-path the file is searched in the folder FABRIC_CFG_PATH, in the current folder, and in
@@ -40,7 +41,7 @@ Examples:
         --node orderer0.example.com=h0:7050 --node orderer1.example.com=h1:7050 \\
         --node orderer2.example.com=h2:7050 --batch-max-count 200 --batch-timeout 500ms
 
-  BFT over four nodes, of which one may fail or lie:
+  BFT over four nodes, of which one may crash or be Byzantine:
     ordain crypto --orderer-org OrdererMSP:example.com:nodes=4 --org Org1MSP:org1.example.com
     ordain genesis --channel mychannel --crypto crypto --consensus bft
 
@@ -55,13 +56,14 @@ Examples:
     ordain genesis --print-org Org3 --config-path config > org3.json
     ordain genesis --inspect mychannel.block")]
 pub(super) struct Args {
-    /// Name of the channel: a lower-case letter, then lower-case letters, digits, dots and dashes.
+    /// Name of the channel. Must start with a lower-case letter and contain only lower-case letters, digits, dots and
+    /// dashes.
     #[arg(long, value_name = "NAME", alias = "channelID", required_unless_present_any = ["print_org", "inspect"])]
     channel: Option<String>,
-    /// Block file [default: CHANNEL.block]. Missing folders are created, an existing file is replaced.
+    /// Output file [default: CHANNEL.block]. Missing folders are created, and an existing file is overwritten.
     #[arg(long, value_name = "FILE", alias = "outputBlock")]
     output: Option<PathBuf>,
-    /// Print a block file as JSON instead.
+    /// Print a block file as JSON instead of creating a block.
     #[arg(long, value_name = "FILE", alias = "inspectBlock", conflicts_with_all = ["channel", "output", "profile", "config", "config_path", "print_org"], conflicts_with_all = flags::IDS)]
     inspect: Option<PathBuf>,
     #[command(flatten)]
@@ -87,10 +89,10 @@ impl Args {
         };
         let path = match self.output {
             Some(path) => path,
-            // Not every channel name of a file is a valid file name.
+            // A channel name used with configtx.yaml is not necessarily a valid file name.
             None => format!(
                 "{}.block",
-                named().map_err(|failure| failure.hint("or give --output FILE"))?
+                named().map_err(|failure| failure.hint("or pass --output FILE"))?
             )
             .into(),
         };

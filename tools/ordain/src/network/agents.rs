@@ -1,4 +1,4 @@
-//! `ordain network init --agents`: what members need to pay each other.
+//! `ordain network init --agents`: creates the agents that members need to pay each other.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -13,7 +13,7 @@ use devnet::program;
 use super::nodes::Ports;
 use super::{CRYPTO, Failure};
 
-/// Timeout of an incomplete block: short, since whoever tries payments waits for single ones.
+/// Batch timeout. Short, because a user trying out payments waits for each one.
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_millis(250);
 const PROGRAM: &str = "ordain-agent";
 /// Distance between the first ports of two agents.
@@ -21,24 +21,26 @@ const STEP: u16 = 10;
 /// Organisations that pay each other.
 pub(super) const ORGANISATIONS: [&str; 2] = ["BankMSP:bank.example", "ShopMSP:shop.example"];
 
-/// Refuses a network whose members cannot pay each other, before anything is made.
+/// Rejects a network that cannot run agents, before any files are created.
 pub(super) fn check(spec: &NetworkSpec) -> Result<(), Failure> {
     if spec.clients.len() < 2 {
         return Err(
-            Failure::usage("agents pay each other, and there is one organisation")
-                .hint("give a second --org"),
+            Failure::usage("--agents needs at least two organisations, but there is only one")
+                .hint("pass a second --org"),
         );
     }
     if !spec.nodes.iter().all(|node| is_local(&node.address)) {
-        return Err(Failure::usage("--agents is for networks on this machine").hint(
-            "elsewhere each member runs its own: docs/services/settings.md has the settings of an agent",
-        ));
+        return Err(
+            Failure::usage("--agents requires all nodes to run on this machine").hint(
+                "in a multi-host network, each member runs its own agent; see docs/services/settings.md",
+            ),
+        );
     }
     run(&["--version".as_ref()])
 }
 
-/// Writes the files of an agent for each client organisation, whose ports begin with `first`, and has all administrators sign the
-/// setup.
+/// Writes the files of one agent for each client organisation, and has all administrators sign the setup. The agents'
+/// ports start at `first`.
 pub(super) fn make(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<(), Failure> {
     let agents = agents(folder, spec, first)?;
     let setup = network::make_agents(folder, spec, &agents)?;
@@ -59,18 +61,20 @@ pub(super) fn make(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<(), 
     Ok(())
 }
 
-/// Runs the agent's program to its end.
+/// Runs `ordain-agent` and waits for it to exit.
 fn run(arguments: &[&OsStr]) -> Result<(), Failure> {
     let output = Command::new(program::find(PROGRAM)).args(arguments).output();
     let output = output.map_err(|error| {
-        Failure::new(format!("cannot start {PROGRAM}: {error}"))
-            .hint("install it beside ordain or on the PATH; in the source: cargo build --release --bin ordain-agent")
+        Failure::new(format!("cannot start {PROGRAM}: {error}")).hint(
+            "install the binary next to ordain or on the PATH; to build it from source, run cargo build \
+                 --release --bin ordain-agent",
+        )
     })?;
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(Failure::new(format!("{PROGRAM} failed: {}", said.trim())))
+    let stderr_text = String::from_utf8_lossy(&output.stderr);
+    Err(Failure::new(format!("{PROGRAM} failed: {}", stderr_text.trim())))
 }
 
 fn agents(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<Vec<AgentSpec>, Failure> {
@@ -90,7 +94,8 @@ fn agents(folder: &Path, spec: &NetworkSpec, first: u16) -> Result<Vec<AgentSpec
     Ok(agents)
 }
 
-/// The first label of the organisation's domain, or all of it if that is taken.
+/// Returns the agent's name: the first label of the organisation's domain, or the whole domain if that label is already
+/// in use.
 fn name(folder: &Path, org: &Organisation, others: &[AgentSpec]) -> String {
     let domain = &org.identities.domain;
     let label = domain.split('.').next().unwrap_or(domain);

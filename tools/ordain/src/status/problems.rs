@@ -1,6 +1,6 @@
 //! The problems below the tables, each with the nodes that report it and the next step.
 
-use client::doctor::{Severity, nodes};
+use client::diagnostics::{Severity, nodes};
 use client::operations::Reason;
 use client::status::{ClusterStatus, NodeStatus};
 
@@ -12,7 +12,7 @@ pub(super) enum Kind {
     Unreachable,
     NotReady,
     Warning,
-    /// Something that could not be determined, and why.
+    /// A check that could not be completed, with the reason.
     Note,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Problem<'a> {
     channel: Option<&'a str>,
     message: String,
     next: Option<String>,
-    /// Or what the nodes should have in common.
+    /// The affected nodes, or the property on which the nodes differ.
     nodes: Vec<String>,
 }
 

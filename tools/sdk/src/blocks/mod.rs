@@ -1,8 +1,10 @@
-//! Delivers the verified blocks of a channel in order, each once, from any of its orderers.
+//! Reads the blocks of a channel in order, each once, from any of its nodes.
 //!
-//! A task reads ahead, so callers may drop the future of a call without losing a block.
+//! [`Blocks`] verifies the blocks, and is intended for applications. A background task reads ahead, so calls are cancel
+//! safe. [`BlockSource`] is intended for tools that verify blocks themselves or read from peers.
 
 mod check;
+mod source;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,19 +25,20 @@ use crate::cursor::Place;
 use crate::deliver::{DeliverStream, Position, Resume, Seek};
 use crate::{Backoff, Error};
 use check::BlockVerifier;
+pub use source::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 
-/// Blocks that are read ahead. With the usual settings a block has 10 MB at most, and mostly far less.
+/// Maximum number of blocks to read ahead. With typical settings, a block is at most 10 MB and usually far smaller.
 const AHEAD_MAX: usize = 4;
-/// How long a block may take once a quorum has acknowledged an envelope for it.
-const BLOCK_TIME_MAX: Duration = Duration::from_millis(500);
+/// Maximum wait for a block after a quorum has acknowledged one of its envelopes.
+const BLOCK_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The first block to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FirstBlock {
-    /// This block. The one before it must exist.
+    /// The given block. The preceding block must exist.
     Number(BlockNumber),
-    /// The block that contains this place.
+    /// The block that contains this cursor position.
     Place(Place),
     /// The next new block.
     Next,
@@ -51,7 +54,7 @@ pub struct Blocks {
     _reader: JoinSet<()>,
 }
 
-/// Since when blocks have been followed without interruption.
+/// The time since which blocks have been followed without interruption.
 #[derive(Clone, Debug)]
 pub(crate) struct FollowedSince(Arc<Mutex<Instant>>);
 
@@ -99,8 +102,8 @@ impl Blocks {
             stream: None,
             followed_since: followed_since.clone(),
             is_stale: is_stale.clone(),
-            looked: Instant::now(),
-            told: Instant::now(),
+            checked_at: Instant::now(),
+            stale_reported_at: Instant::now(),
         };
         let (sender, ahead) = mpsc::channel(AHEAD_MAX);
         let mut task = JoinSet::new();
@@ -114,11 +117,11 @@ impl Blocks {
         })
     }
 
-    /// Waits for the next block. Dropping the future loses nothing, and after an error the next call continues. None only
-    /// when the runtime is shutting down.
+    /// Waits for the next block. Cancel safe, and can be called again after an error. Returns `None` only when the
+    /// runtime is shutting down.
     ///
-    /// While no orderer orders the channel, this first returns the blocks that there are, and then [`Error::Unavailable`] each
-    /// time that [`Options::patience`](crate::Options::patience) has passed.
+    /// While no orderer is ordering the channel, returns the existing blocks first, and then [`Error::Unavailable`]
+    /// each time [`Options::patience`](crate::Options::patience) elapses.
     pub async fn next(&mut self) -> Result<Option<SealedBlock>, Error> {
         self.ahead.recv().await.transpose()
     }
@@ -128,8 +131,8 @@ impl Blocks {
         &self.channel.targets[self.channel.preferred.load(Ordering::Relaxed)].address
     }
 
-    /// Whether newer blocks may exist: the orderer that is read from does not order the channel at the moment, and no other
-    /// one does.
+    /// Whether newer blocks may exist, because neither the source orderer nor any other is currently ordering the
+    /// channel.
     pub fn may_be_stale(&self) -> bool {
         self.is_stale.load(Ordering::Relaxed)
     }
@@ -154,7 +157,8 @@ async fn begin(
         }
     };
     let trust = channel.trust().await?;
-    // A faulty orderer can claim any height, with a config in each block. An honest one has few after the newest known config.
+    // Apply a timeout, because a Byzantine orderer can claim any height and a config in every block. A correct orderer
+    // has only a few config blocks after the latest known config.
     let is_claimed = *first == FirstBlock::Next && trust.is_bft();
     let time_max = if is_claimed {
         channel.options.silence
@@ -167,16 +171,16 @@ async fn begin(
     )
     .await;
     let check =
-        check.map_err(|_| NodeError::Temporary("the newest block was not proven in time".to_owned()))??;
+        check.map_err(|_| NodeError::Temporary("timed out verifying the newest block".to_owned()))??;
     Ok((connection, number, trust, check))
 }
 
-/// When to ask again whether the channel has migrated to BFT. Never, if it is of that type.
+/// Returns when to check again for a migration to BFT, or `None` if the channel is already BFT.
 fn trust_expiry(trust: &Trust) -> Option<Instant> {
     (!trust.is_bft()).then(|| Instant::now() + CONFIG_TTL)
 }
 
-/// Finds another orderer that has the next block, if it does not come although a quorum has acknowledged an envelope for it.
+/// Finds another orderer that has the next block, if that block is overdue after a quorum has acknowledged an envelope.
 async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> usize {
     let mut acknowledged = channel.acknowledged.subscribe();
     let _ = acknowledged.changed().await; // the channel keeps the sender
@@ -189,7 +193,7 @@ async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> 
             (newest.number() >= next).then_some(())
         }
     };
-    let mut pauses = Backoff::new(BLOCK_TIME_MAX, channel.options.silence);
+    let mut pauses = Backoff::new(BLOCK_TIMEOUT, channel.options.silence);
     loop {
         pauses.wait().await;
         let others = (1..count).map(|step| (own + step) % count);
@@ -201,9 +205,9 @@ async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> 
 
 enum StreamEvent {
     Block(SealedBlock),
-    /// Nothing: it is time to look at the other orderers.
+    /// No block arrived in time; the other orderers should be checked.
     Silence,
-    /// Nothing yet: another orderer has the next block.
+    /// No block yet, but another orderer has the next one.
     OtherSource,
 }
 
@@ -213,7 +217,7 @@ struct Reader {
     /// Open connections by orderer.
     connections: Vec<Option<Connection>>,
     next: BlockNumber,
-    /// Where an earlier run ended, until that block is verified.
+    /// The position where an earlier run stopped. Cleared once that block is verified.
     place: Option<Place>,
     check: Option<BlockVerifier>,
     /// Header hash of the last delivered block.
@@ -222,10 +226,10 @@ struct Reader {
     stream: Option<DeliverStream>,
     followed_since: FollowedSince,
     is_stale: Arc<AtomicBool>,
-    /// When the other orderers were last looked at.
-    looked: Instant,
-    /// When the caller was last told that no orderer orders the channel, or since when that is so.
-    told: Instant,
+    /// When the other orderers were last checked.
+    checked_at: Instant,
+    /// When the channel stopped ordering, or when that was last reported to the caller.
+    stale_reported_at: Instant,
 }
 
 impl Reader {
@@ -265,8 +269,8 @@ impl Reader {
         if self.stream.is_none() {
             self.open_stream().await?;
         } else if self.rotation.best_effort() {
-            // However many blocks come: another one may order the channel by now.
-            wait_max = wait_max.saturating_sub(self.looked.elapsed());
+            // Check periodically even if blocks keep arriving: another orderer may have resumed ordering.
+            wait_max = wait_max.saturating_sub(self.checked_at.elapsed());
         }
         let Some(stream) = &mut self.stream else {
             return Ok(StreamEvent::Silence);
@@ -280,7 +284,7 @@ impl Reader {
                 return Ok(StreamEvent::OtherSource);
             }
         };
-        let ended = || NodeError::Temporary("the orderer ended delivery".to_owned());
+        let ended = || NodeError::Temporary("the orderer closed the deliver stream".to_owned());
         let block = answer
             .ok()
             .transpose()?
@@ -297,7 +301,7 @@ impl Reader {
             .is_some_and(|place| !place.is_in(channel, &block))
         {
             let reason = format!(
-                "block {} is not the one in which the cursor stands",
+                "block {} does not match the block recorded in the cursor",
                 block.number()
             );
             return Err(NodeError::Untrusted(reason));
@@ -314,14 +318,14 @@ impl Reader {
         let connection = self.connection(self.rotation.node()).await?;
         self.renew_trust(&connection).await?;
         let Some(check) = &mut self.check else {
-            // The config may migrate the channel, and nothing else would show that to a stream without a verifier.
+            // A config block may migrate the channel, which a stream without a verifier would not otherwise detect.
             if self.previous.is_some() && block.decode().is_ok_and(|block| is_config_block(&block)) {
                 self.channel.expire_config();
                 self.trust_expires = Some(Instant::now());
             }
             return Ok(());
         };
-        // A renewed verifier does not know the blocks that were delivered before it.
+        // A renewed verifier has no record of previously delivered blocks.
         if self
             .previous
             .is_some_and(|previous| block.previous_hash() != previous)
@@ -332,7 +336,8 @@ impl Reader {
         check.next(block, &self.channel, &connection).await
     }
 
-    /// Switches to the rules of BFT if the channel has migrated, which the orderer of this stream could hide.
+    /// Switches to BFT verification if the channel has migrated. The orderer serving this stream could otherwise hide
+    /// the migration.
     async fn renew_trust(&mut self, connection: &Connection) -> Result<(), NodeError> {
         if self.trust_expires.is_none_or(|expires| Instant::now() < expires) {
             return Ok(());
@@ -353,7 +358,7 @@ impl Reader {
         };
         let signer = self.channel.signer.clone();
         self.stream = Some(DeliverStream::new(&connection, signer, seek, Resume::NEVER));
-        self.looked = Instant::now();
+        self.checked_at = Instant::now();
         if seek.best_effort {
             self.set_stale(true);
         }
@@ -362,16 +367,17 @@ impl Reader {
 
     fn set_stale(&mut self, is_stale: bool) {
         if !self.is_stale.swap(is_stale, Ordering::Relaxed) {
-            self.told = Instant::now();
+            self.stale_reported_at = Instant::now();
         }
     }
 
-    /// The error if no orderer has ordered the channel for too long.
+    /// Returns an error if no orderer has been ordering the channel for too long.
     fn overdue(&mut self) -> Option<Error> {
-        let is_due = self.rotation.best_effort() && self.told.elapsed() >= self.channel.options.patience;
+        let is_due =
+            self.rotation.best_effort() && self.stale_reported_at.elapsed() >= self.channel.options.patience;
         is_due.then(|| {
-            self.told = Instant::now();
-            let reason = "no orderer orders the channel at the moment; all blocks that they have were read";
+            self.stale_reported_at = Instant::now();
+            let reason = "no orderer is currently ordering the channel; all available blocks have been read";
             Error::Unavailable {
                 reason: reason.to_owned(),
             }
@@ -387,8 +393,9 @@ impl Reader {
         Ok(connection)
     }
 
-    /// Switches to another orderer that has the next block, if there is one: this one may have stalled. If it does not order
-    /// the channel, one that does is preferred, also this one.
+    /// Switches to another orderer that has the next block, in case the current orderer has stalled. If the stream is
+    /// best-effort, first looks for an orderer that is ordering the channel, which may be the current orderer if it has
+    /// recovered.
     async fn look_elsewhere(&mut self) {
         let (own, count) = (self.rotation.node(), self.channel.targets.len());
         let nodes = |first: usize| (first..count).map(move |step| (own + step) % count);
@@ -397,10 +404,10 @@ impl Reader {
         if !best_effort || !self.switch_to_first(nodes(0), false, last).await {
             self.switch_to_first(nodes(1), best_effort, self.next).await;
         }
-        self.looked = Instant::now();
+        self.checked_at = Instant::now();
     }
 
-    /// Switches to the first of these orderers that has block `number`, and says whether there is one.
+    /// Switches to the first of these orderers that has block `number`. Returns false if none has it.
     async fn switch_to_first(
         &mut self,
         nodes: impl Iterator<Item = usize>,

@@ -21,7 +21,7 @@ type Pair = (Vec<u8>, Vec<u8>);
 impl ConnectionProfile {
     /// The TLS CAs of all nodes.
     pub(crate) fn tls_cas(&self) -> Result<Vec<u8>, ConnectionFileError> {
-        // Profiles often name files of other organisations that are not on this machine.
+        // Profiles often refer to other organisations' files, which do not exist on this machine.
         let (mut found, mut failure) = (Vec::new(), None);
         for node in self.nodes() {
             match self.pem(node.get("/tlsCACerts")) {
@@ -35,7 +35,7 @@ impl ConnectionProfile {
         Ok(found.join(&b'\n'))
     }
 
-    /// The certificate and key for mutual TLS, if it has them.
+    /// Returns the certificate and key for mutual TLS, if the profile has them.
     pub(crate) fn tls_client(&self) -> Result<Option<Pair>, ConnectionFileError> {
         let client = &self.root["client"]["tlsCerts"]["client"];
         match (self.pem(&client["cert"])?, self.pem(&client["key"])?) {
@@ -57,7 +57,7 @@ impl ConnectionProfile {
         if !node.uses_tls() {
             return Ok(None);
         }
-        // A missing CA file of this node is reported here, and not as a failed handshake.
+        // Report a missing CA file for this node now, rather than later as a failed handshake.
         self.pem(node.get("/tlsCACerts"))?;
         let Some(name) = node.server_name() else {
             return Ok(Some(shared));
@@ -92,7 +92,7 @@ impl ConnectionProfile {
         Ok(msp_folder::signing_identity(&folder, msp_id)?)
     }
 
-    /// None if there is no `key`. Its path may be that of a keystore folder.
+    /// Returns `None` if there is no `key`. The key's path may refer to a keystore directory.
     fn with_key(
         &self,
         msp_id: &str,
@@ -130,7 +130,7 @@ impl ConnectionProfile {
             .cloned()
     }
 
-    /// The content of an entry with `pem` or `path`; none if it has neither.
+    /// Returns the content of an entry that has a `pem` or `path` key, or `None` if the entry has neither key.
     fn pem(&self, entry: &Value) -> Result<Option<Vec<u8>>, ConnectionFileError> {
         let embedded = entry["pem"]
             .as_str()
@@ -147,7 +147,8 @@ impl ConnectionProfile {
         text(&entry["path"]).map(|path| self.locate(path.as_ref()))
     }
 
-    /// Relative paths start at the profile's folder, or at the working folder if they exist only there.
+    /// Resolves a relative path against the profile's directory, or against the working directory if it exists only
+    /// there.
     fn locate(&self, path: &Path) -> PathBuf {
         let beside = self.path.parent().unwrap_or(Path::new("")).join(path);
         if !beside.exists() && path.exists() {

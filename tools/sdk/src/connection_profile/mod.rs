@@ -1,14 +1,15 @@
 //! Reads the connection profiles of Fabric's SDKs as connection files (`docs/start.md`).
 //!
-//! A profile may embed certificates and keys, whereas a [`ConnectionFile`] holds paths. So the converted file names the profile
-//! itself as `identity.msp` and `tls.ca`, and the material is read from there when it is needed. No key is copied to disk.
+//! A profile may embed certificates and keys, whereas a [`ConnectionFile`] holds paths. The converted file therefore
+//! uses the profile's own path as `identity.msp` and `tls.ca`, and certificates and keys are read from the profile on
+//! demand. No key is copied to disk.
 
 mod material;
 #[cfg(test)]
 mod tests;
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use serde_json::Value;
 
@@ -17,7 +18,7 @@ use crate::connection_file::{
     ConnectionFile, ConnectionFileError, IdentityFiles, OrdererAddresses, TlsFiles,
 };
 
-/// The entry of a section that has defaults for the other entries.
+/// The key of the entry that provides defaults for the other entries of its section.
 const DEFAULTS: &str = "_default";
 
 /// A connection profile in JSON or, with the feature `admin`, in YAML.
@@ -26,11 +27,11 @@ pub struct ConnectionProfile {
     root: Value,
 }
 
-/// Why a connection profile is unusable. It is the inner error of a [`ConnectionFileError::Io`].
+/// An error in a connection profile. Returned as the inner error of a [`ConnectionFileError::Io`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProfileError {
-    /// The file is named like a YAML file, and is not valid YAML.
+    /// The file has a YAML extension but is not valid YAML.
     #[cfg(feature = "admin")]
     #[error(transparent)]
     Yaml(#[from] yaml::YamlError),
@@ -43,12 +44,12 @@ pub enum ProfileError {
         name: String,
     },
     /// TLS is required, and there is no CA to trust.
-    #[error("its nodes use TLS, and none has tlsCACerts; add them, or name the CA file with --ca")]
+    #[error(
+        "the profile's nodes use TLS, but none has tlsCACerts; add the CA certificates, or specify the CA file with --ca"
+    )]
     NoTlsCa,
     /// There is no user with a certificate and a key.
-    #[error(
-        "it has no user with a certificate and a key for client.organization; name an MSP folder with --msp"
-    )]
+    #[error("client.organization has no user with a certificate and a key; specify an MSP folder with --msp")]
     NoIdentity,
 }
 
@@ -67,19 +68,21 @@ impl ProfileError {
 }
 
 impl ConnectionProfile {
-    /// The profile that `file` was converted from; none for a native connection file.
+    /// Returns the profile that `file` was converted from, or `None` for a native connection file.
     pub fn behind(file: &ConnectionFile) -> Option<Self> {
         Self::read(&file.identity.msp)
     }
 
-    /// None if `path` is not a readable profile.
+    /// Reads a profile. Returns `None` if `path` is not a readable profile.
     pub(crate) fn read(path: &Path) -> Option<Self> {
         // Reading a pipe would consume it.
-        let text = path.is_file().then(|| fs::read(path).ok())??;
+        let text = path
+            .is_file()
+            .then(|| crate::connection_file::read_limited(path).ok())??;
         Self::parse(path, &text).ok()?
     }
 
-    /// None if `text`, the content of `path`, is not a profile.
+    /// Parses `text`, the content of the file at `path`. Returns `None` if the text is not a profile.
     pub(crate) fn parse(path: &Path, text: &[u8]) -> Result<Option<Self>, ConnectionFileError> {
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let root = serde_json::from_slice(text);
@@ -97,17 +100,18 @@ impl ConnectionProfile {
         }))
     }
 
-    /// The file that it was read from.
+    /// Returns the path of the profile.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The names of its channels.
+    /// Returns the names of the profile's channels.
     pub fn channels(&self) -> Vec<&str> {
         names(&self.root["channels"])
     }
 
-    /// Converts it for `channel`, or else for its only channel. The channel, the MSP ID and the orderers are empty if it lacks them.
+    /// Converts the profile to a connection file for `channel`, or for its only channel if `None`. The channel, MSP ID
+    /// and orderers are left empty if the profile lacks them.
     pub fn connection_file(&self, channel: Option<&str>) -> Result<ConnectionFile, ConnectionFileError> {
         let channel = channel.or(only(self.channels())).unwrap_or_default();
         let listed = names(&self.root["channels"][channel]["orderers"]);
@@ -169,7 +173,8 @@ impl ConnectionProfile {
         names.iter().map(address).collect()
     }
 
-    /// The entry that `client.organization` names by key or MSP ID, or else the only entry. Null if there is none.
+    /// Returns the organisation that `client.organization` selects by key or MSP ID. If that setting is absent, returns
+    /// the profile's only organisation. Returns null if there is no match.
     fn organisation(&self) -> &Value {
         let all = &self.root["organizations"];
         let name = match text(&self.root["client"]["organization"]) {
@@ -278,7 +283,7 @@ fn expand(text: &str, variable: impl Fn(&str) -> Option<String>) -> String {
     })
 }
 
-/// Null if the text is not YAML, unless the file is named like a YAML file.
+/// Parses YAML. If the text is invalid, returns an error for a file with a YAML extension, and null for any other file.
 #[cfg(feature = "admin")]
 fn from_yaml(path: &Path, text: &[u8]) -> Result<Value, ProfileError> {
     fn convert(node: &yaml::Node) -> Value {

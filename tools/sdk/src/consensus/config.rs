@@ -1,4 +1,4 @@
-//! The newest config of one orderer, and the blocks that it lets a client trust.
+//! An orderer's latest config, and the trust anchors derived from it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,14 @@ use crate::channel::{Channel, NodeError};
 use crate::deliver::{Position, Seek};
 use crate::history::{Milestones, advance, last_config};
 
-/// The starting points for the verification of blocks. Empty: blocks are not verified.
+/// The starting points for block verification. If empty, blocks are not verified.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trust {
-    /// After the block that proves all earlier ones: the genesis block, or after a migration the first block of BFT.
+    /// The verifier state after the block that proves all earlier blocks: the genesis block or, after a migration, the
+    /// first BFT block.
     root: Option<ChainVerifier>,
-    /// After the newest config block of a BFT channel, so that no later block is verified under an older config.
+    /// The verifier state after the latest config block of a BFT channel, so that no later block is verified under an
+    /// older config.
     newest: Option<ChainVerifier>,
 }
 
@@ -40,7 +42,7 @@ impl Trust {
     }
 }
 
-/// An orderer's newest config. One of type BFT is always verified.
+/// An orderer's latest config. A BFT config is always verified.
 #[derive(Clone, Debug)]
 pub(super) struct ChannelConfig {
     /// Number of the config block.
@@ -49,15 +51,15 @@ pub(super) struct ChannelConfig {
     pub(super) consensus: Consensus,
     pub(super) batch_timeout: Duration,
     pub(super) trust: Trust,
-    /// Header hash of the block that migrates the channel to BFT, if its one signature is all its proof.
+    /// Header hash of the block that migrates the channel to BFT, if a single signature is its only proof.
     pub(super) unlinked_migration: Option<Hash>,
 }
 
 impl ChannelConfig {
-    /// Without a `bundle`, the orderer has no config that can be read.
+    /// `bundle` is `None` if the orderer has no readable config.
     pub(super) fn new(number: BlockNumber, bundle: Option<&Bundle>, trust: Trust) -> Self {
         let orderer = bundle.map(Bundle::orderer);
-        let consensus = match orderer.filter(|orderer| orderer.is_bft()) {
+        let consensus = match orderer.filter(|orderer| orderer.has_signature_quorum()) {
             Some(orderer) => Consensus::Bft {
                 consenters: orderer.consenters.len(),
             },
@@ -73,7 +75,7 @@ impl ChannelConfig {
         }
     }
 
-    /// Greater for a newer config, and among equal ones for a better proof.
+    /// Returns a sort key that ranks newer configs higher, and breaks ties by the strength of the proof.
     pub(super) fn rank(&self) -> (ConfigSeq, bool) {
         (self.sequence, self.unlinked_migration.is_none())
     }
@@ -104,7 +106,7 @@ impl ChannelConfig {
 }
 
 impl Channel {
-    /// Fetches an orderer's newest config, unless that is `known`.
+    /// Fetches an orderer's latest config. Skips the fetch if `known` is already the latest config.
     pub(super) async fn config_at(
         self: &Arc<Self>,
         node: usize,
@@ -127,7 +129,10 @@ impl Channel {
             };
             let block = self.block(&connection, seek).await?.decode().ok();
             let bundle = block.and_then(|block| Bundle::from_block(&block).ok());
-            if !bundle.as_ref().is_some_and(|bundle| bundle.orderer().is_bft()) {
+            if !bundle
+                .as_ref()
+                .is_some_and(|bundle| bundle.orderer().has_signature_quorum())
+            {
                 return Ok(ChannelConfig::new(number, bundle.as_ref(), Trust::default()));
             }
             self.agreed_genesis().await?
@@ -135,7 +140,7 @@ impl Channel {
         let genesis = self.verifier_after(genesis)?;
         let (mut chain, reader) = (genesis.clone(), self.reader(&connection));
         let passed = advance(&mut chain, newest.number(), &reader, self.options.silence).await?;
-        // The header that named `number` was not verified.
+        // `number` came from an unverified header, so use the number of the last verified config block instead.
         let number = passed.last_config.as_ref().and_then(ChainVerifier::tip);
         let number = number.map_or(BlockNumber::GENESIS, |(number, _)| number);
         Ok(ChannelConfig::verified(number, genesis, &chain, passed))

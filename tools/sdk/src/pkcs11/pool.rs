@@ -1,13 +1,14 @@
-//! The threads that sign, each with one session. Callers never enter the library, so one that hangs holds none of them.
+//! The signing threads, each with one session. Callers never enter the library, so a hung library cannot block them
+//! indefinitely.
 //!
-//! After an error or a timeout the token *fails*: every signature is refused at once, and one more thread tries it each
-//! second until it signs again.
+//! After an error or a timeout the token is marked as *failing*: signing requests fail immediately, and an extra thread
+//! probes the token every second until it recovers.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
-use std::{fmt, thread};
+use std::{fmt, io, thread};
 
 use configtx::identity::{ExternalKey, SignError};
 use parking_lot::{Condvar, Mutex};
@@ -16,37 +17,49 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use super::Pkcs11Error;
 use super::token::Token;
 
-/// Longest time for one signature, with connecting and the login before it.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+/// Timeout for one signature, including connection and login.
+const SIGN_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// After so many tries the pause is longer: a cloud's library uses up quota each time that it is initialised.
+/// The delay increases after this many retries, because a cloud library consumes quota each time it is initialised.
 const QUICK_RETRIES: u32 = 30;
 const LATE_RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// How long the threads may take to close their sessions. A library can crash if the process ends during a call.
-const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Signed to try the token. It is no message of any protocol.
+/// Timeout for the threads to close their sessions. A library can crash if the process exits during a call.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The message signed to probe the token. Not a valid message in any protocol.
 pub(super) const PROBE: &[u8] = b"does the token sign?";
 
 type Observer = Box<dyn Fn(Duration) + Send + Sync>;
 
-/// Starts threads as they are needed. They end when it is dropped.
+/// Runs a function on a new thread with the given name.
+pub type ThreadSpawner = fn(&'static str, Box<dyn FnOnce() + Send>) -> io::Result<thread::JoinHandle<()>>;
+
+static SPAWNER: OnceLock<ThreadSpawner> = OnceLock::new();
+
+/// Starts all further HSM threads of this process with `spawner`, so that a server can detect their panics. Only the first call
+/// has an effect.
+pub fn spawn_threads_with(spawner: ThreadSpawner) {
+    SPAWNER.get_or_init(|| spawner);
+}
+
+/// Starts threads on demand, and stops them when dropped.
 pub(super) struct SessionPool(Arc<Shared>);
 
 struct Shared {
     token: Token,
     on_signature: Observer,
     state: Mutex<State>,
-    /// Whether `state` has a fault, for intake, which asks for each envelope.
+    /// Whether `state` has a fault. This flag lets the intake path check for a fault on each envelope without taking
+    /// the lock.
     is_failing: AtomicBool,
-    /// Notified of jobs, and of the end.
+    /// Notified when a job is queued or the pool is closed.
     work: Condvar,
-    /// Notified when a fault, a thread or the pool ends.
+    /// Notified when a fault clears, a thread exits or the pool closes.
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct State {
-    /// Bounded by the callers, each of whom waits for its own.
+    /// Bounded by the number of callers, because each waits for its own jobs.
     jobs: VecDeque<Job>,
     /// Number of jobs that have left the queue.
     taken: usize,
@@ -118,7 +131,7 @@ impl Drop for SessionPool {
         let has_threads = |state: &mut State| state.workers > 0 || state.is_recovering;
         self.0
             .changed
-            .wait_while_for(&mut state, has_threads, CLOSE_TIME_MAX);
+            .wait_while_for(&mut state, has_threads, CLOSE_TIMEOUT);
     }
 }
 
@@ -140,24 +153,24 @@ impl Shared {
         let mut signatures = vec![Vec::new(); messages.len()];
         let mut missing = messages.len();
         while missing > 0 {
-            if let Ok((index, signed)) = answers.recv_timeout(ANSWER_TIME_MAX) {
+            if let Ok((index, signed)) = answers.recv_timeout(SIGN_TIMEOUT) {
                 signatures[index] = self.token.verified(messages[index], signed?)?;
                 missing -= 1;
                 continue;
             }
-            // Time in a queue that moves is no fault of the token.
+            // Waiting in a queue that makes progress does not count as a token timeout.
             let before = std::mem::replace(&mut taken, self.state.lock().taken);
             if before == taken || before >= all_taken {
                 return Err(Pkcs11Error::Timeout {
                     label: self.token.label().to_owned(),
-                    time: ANSWER_TIME_MAX,
+                    time: SIGN_TIMEOUT,
                 });
             }
         }
         Ok(signatures)
     }
 
-    /// Returns how many jobs have left the queue, and how many will have with the last of these.
+    /// Returns the current number of dequeued jobs, and the number after the last of `jobs` is dequeued.
     fn enqueue(self: &Arc<Self>, jobs: Vec<Job>) -> Result<(usize, usize), Pkcs11Error> {
         let mut state = self.state.lock();
         let lacking = (state.jobs.len() + jobs.len()).saturating_sub(state.idle);
@@ -175,10 +188,13 @@ impl Shared {
         Ok((state.taken, state.taken + state.jobs.len()))
     }
 
-    fn spawn(self: &Arc<Self>, name: &str, run: fn(&Arc<Self>)) -> Result<(), Pkcs11Error> {
+    fn spawn(self: &Arc<Self>, name: &'static str, run: fn(&Arc<Self>)) -> Result<(), Pkcs11Error> {
         let shared = Arc::clone(self);
-        let builder = thread::Builder::new().name(name.to_owned());
-        let spawned = builder.spawn(move || run(&shared));
+        let work = move || run(&shared);
+        let spawned = match SPAWNER.get() {
+            Some(spawn) => spawn(name, Box::new(work)),
+            None => thread::Builder::new().name(name.to_owned()).spawn(work),
+        };
         spawned.map(drop).map_err(|error| Pkcs11Error::Failed {
             label: self.token.label().to_owned(),
             reason: format!("cannot start a thread: {error}"),
@@ -214,19 +230,19 @@ impl Shared {
         Some(job)
     }
 
-    /// Refuses all jobs that wait, and those to come.
+    /// Fails all queued and future jobs.
     fn fail(self: &Arc<Self>, error: &Pkcs11Error) {
         let mut state = self.state.lock();
         state.taken += state.jobs.len();
         for job in state.jobs.drain(..) {
             let _ = job.answer.send((job.index, Err(error.clone())));
         }
-        // Nothing would end the fault without that thread. Then each caller tries the token itself.
+        // Only the recovery thread clears a fault. If it cannot start, each caller tries the token itself.
         state.is_recovering = state.is_recovering || self.spawn("pkcs11-recover", Self::recover).is_ok();
         if state.is_recovering && state.fault.as_ref() != Some(error) {
             state.fault = Some(error.clone());
             self.is_failing.store(true, Ordering::Relaxed);
-            tracing::error!("nothing is signed until the HSM is back: {error}");
+            tracing::error!("signing is suspended until the HSM recovers: {error}");
         }
     }
 
@@ -240,7 +256,10 @@ impl Shared {
             tries = tries.saturating_add(1);
             self.token.restart_library();
             let Err(error) = self.sign(&[PROBE]) else {
-                tracing::info!("the HSM is back: token {:?} signs again", self.token.label());
+                tracing::info!(
+                    "the HSM has recovered: token {:?} can sign again",
+                    self.token.label()
+                );
                 break;
             };
             self.fail(&error);
@@ -252,7 +271,7 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// False once the pool is closed.
+    /// Waits for `time`. Returns false if the pool is closed.
     fn pause(&self, time: Duration) -> bool {
         let mut state = self.state.lock();
         self.changed
@@ -261,7 +280,7 @@ impl Shared {
     }
 }
 
-/// Lets the other tasks of this thread go on elsewhere meanwhile, where the runtime can do that.
+/// Runs a blocking wait, moving this thread's other tasks elsewhere if the runtime supports it.
 fn blocking<T>(wait: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),

@@ -16,10 +16,11 @@ use crate::Error;
 use crate::blocks::{Blocks, FirstBlock, FollowedSince};
 use crate::channel::{Channel, StaleReads};
 
-/// The waiters for each payload. Any orderer can alter the rest of an envelope without invalidating it.
+/// The waiters, keyed by payload, because an orderer can alter the rest of an envelope without invalidating the
+/// signature.
 type Waiters = Arc<Mutex<HashMap<Bytes, Vec<oneshot::Sender<TxLocation>>>>>;
 
-/// The payload of an envelope; the bytes themselves if they are no envelope.
+/// Returns the payload of an envelope, or the input if it is not a valid envelope.
 fn payload(envelope: &Bytes) -> Bytes {
     Envelope::decode(envelope.clone()).map_or_else(|_| envelope.clone(), |envelope| envelope.payload)
 }
@@ -30,7 +31,7 @@ pub(super) struct TxLocation {
     index: usize,
 }
 
-/// Follows the channel from the height that it had when this was opened.
+/// Follows the channel, starting at the channel's height when the watch was opened.
 #[derive(Debug)]
 pub(super) struct Watch {
     waiting: Waiters,
@@ -40,11 +41,11 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) async fn open(channel: Arc<Channel>) -> Result<Self, Error> {
-        // What an orderer that lags does not show may be in a block all the same, and would be sent twice.
+        // An envelope missing from a lagging orderer may still be in a block, and would then be sent twice.
         let blocks = Blocks::open(channel, FirstBlock::Next, StaleReads::Never).await?;
         let (waiting, followed_since) = (Waiters::default(), blocks.followed_since());
         let mut task = JoinSet::new();
-        task.spawn(look(blocks, waiting.clone()));
+        task.spawn(scan_blocks(blocks, waiting.clone()));
         Ok(Self {
             waiting,
             followed_since,
@@ -64,13 +65,13 @@ impl Watch {
         }
     }
 
-    /// Since when no block can have been missed, or be late for the sake of the orderer that it is read from.
+    /// Returns the time since which no block can have been missed or delayed by the source orderer.
     pub(super) fn followed_since(&self) -> Instant {
         self.followed_since.since()
     }
 }
 
-/// An envelope that is looked for until this is dropped.
+/// Watches for an envelope until dropped.
 pub(super) struct WatchGuard<'a> {
     watch: &'a Watch,
     payload: Bytes,
@@ -78,12 +79,12 @@ pub(super) struct WatchGuard<'a> {
 }
 
 impl WatchGuard<'_> {
-    /// Waits until it is in a block. None if the runtime is shutting down.
+    /// Waits until the envelope is in a block. Returns `None` if the runtime is shutting down.
     pub(super) async fn location(&mut self) -> Option<TxLocation> {
         (&mut self.found).await.ok()
     }
 
-    /// The same as a receipt.
+    /// Waits until the envelope is in a block, and returns its receipt.
     pub(super) async fn found(&mut self, tx_id: TxId) -> Result<Receipt, Error> {
         match self.location().await {
             Some(TxLocation { block, index }) => Ok(Receipt { tx_id, block, index }),
@@ -108,17 +109,17 @@ impl Drop for WatchGuard<'_> {
     }
 }
 
-async fn look(mut blocks: Blocks, waiting: Waiters) {
+async fn scan_blocks(mut blocks: Blocks, waiting: Waiters) {
     loop {
         match blocks.next().await {
-            Ok(Some(block)) => tell(&block, &waiting),
+            Ok(Some(block)) => notify_waiters(&block, &waiting),
             Ok(None) => return,
-            Err(_) => {} // it passes, or whoever waits runs out of patience
+            Err(_) => {} // the error is transient, or the waiters time out
         }
     }
 }
 
-fn tell(block: &SealedBlock, waiting: &Waiters) {
+fn notify_waiters(block: &SealedBlock, waiting: &Waiters) {
     let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
     if waiting.is_empty() {
         return;
@@ -127,7 +128,7 @@ fn tell(block: &SealedBlock, waiting: &Waiters) {
     for (index, entry) in entries.unwrap_or_default().data.iter().enumerate() {
         for sender in waiting.remove(&payload(entry)).unwrap_or_default() {
             let block = block.number().0;
-            let _ = sender.send(TxLocation { block, index }); // whoever asked may have stopped waiting
+            let _ = sender.send(TxLocation { block, index }); // the receiver may have been dropped
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Decides which blocks to read next, and evaluates the answers of the providers, without I/O.
+//! Decides which blocks to read next, and evaluates the providers' responses, without I/O.
 //!
 //! ```text
-//!                 heads ─► next(): blocks first to last ─► answers ─► judge()
-//! ┌─ Read: they follow; what has happened counts, then add()          │
+//!                 heads ─► next(): blocks first to last ─► answers ─► evaluate()
+//! ┌─ Read: the blocks extend the chain; report events, then add()     │
 //! ├─ TakeBack: the chain was reorganised; take_back() the last group ◄┤
 //! ├─ Again: too many blocks for the providers; fewer next time       ◄┤
-//! └─ Later: no majority; fewer blocks too if some do not answer      ◄┘
+//! └─ Later: no majority; fewer blocks too if some do not respond     ◄┘
 //! ```
 
 pub(crate) mod agreement;
@@ -20,13 +20,13 @@ use agreement::majority;
 
 pub(crate) use cursor::Cursor;
 
-/// Initial and largest number of blocks in a query.
+/// Initial and maximum number of blocks in a query.
 const SPAN_FIRST: u64 = 1000;
 const SPAN_MAX: u64 = 10_000;
-/// Most events that are handled together, unless one block has more.
+/// Maximum number of events handled together, unless a single block has more.
 const EVENTS_MAX: usize = 5000;
 
-/// Reads the chain from a cursor on.
+/// Reads the chain, starting at a cursor.
 #[derive(Debug)]
 pub(crate) struct Reader {
     cursor: Cursor,
@@ -70,8 +70,8 @@ impl Reader {
         (first <= reached).then(|| (first, reached.min(first + self.span - 1)))
     }
 
-    /// Evaluates the answers for the blocks of [`next`](Self::next).
-    pub(crate) fn judge(
+    /// Evaluates the responses for the blocks of [`next`](Self::next).
+    pub(crate) fn evaluate(
         &mut self,
         (first, last): (u64, u64),
         answers: &[Result<Blocks, ProviderError>],
@@ -90,13 +90,13 @@ impl Reader {
             return Verdict::Again;
         }
         let Some(blocks) = agreed else {
-            // Some providers do not answer queries that are too large.
+            // Some providers do not respond to queries that are too large.
             if answers.iter().any(is_silent) {
                 self.span = (last - first).div_ceil(2).max(1);
             }
             return Verdict::Later;
         };
-        // Grows slowly, since a query that is too large costs its whole timeout.
+        // Grow the range slowly, because an oversized query wastes a full timeout.
         self.span = (self.span + self.span / 32 + 1).min(SPAN_MAX);
         if self.cursor.is_followed_by(&blocks.before) {
             Verdict::Read(blocks.clone())

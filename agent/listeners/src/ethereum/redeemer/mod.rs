@@ -1,18 +1,18 @@
-//! Redemptions: the contract pays out what accounts redeem on the channel.
+//! Redemptions: the contract pays out the amounts that accounts redeem on the channel.
 //!
 //! ```text
-//! Redeemed ─► this voter's signature ─► channel ─► those of all voters ─► contract, by whoever's turn it is
+//! Redeemed ─► this voter's signature ─► channel ─► all voters' signatures ─► contract, agents take turns
 //!    all, in their order                                           the largest first
 //! ```
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`lists`] | signatures for lists of voters, also of organisations that vote no more |
-//! | `backlog` | which ones are signed next, and paid first |
+//! | [`lists`] | signatures for voter lists, including those of former voters |
+//! | `backlog` | the order in which redemptions are signed and paid |
 //! | `complete` | whether the contract would accept a set of signatures |
-//! | `embargo` | no signatures while a change of voters has come too early |
-//! | `schedule` | who takes it there |
-//! | `payer`, `fees`, `transaction` | how |
+//! | `embargo` | suspends signing if a change of voters took effect too early |
+//! | `schedule` | which agent submits a call to the contract |
+//! | `payer`, `fees`, `transaction` | building and sending the transactions |
 
 mod backlog;
 mod complete;
@@ -49,16 +49,16 @@ use super::rpc::ProviderError;
 use backlog::Backlog;
 use complete::complete;
 use embargo::Embargo;
-use payer::{Outcome, PayError, TOGETHER_MAX};
+use payer::{BATCH_MAX, Outcome, PayError};
 use schedule::{Job, Schedule};
 
 pub(crate) use payer::Payer;
 
-/// Redemptions that are looked at together.
-const TOGETHER: usize = 256;
-/// Signatures submitted at a time.
+/// Number of redemptions processed per batch.
+const BATCH_SIZE: usize = 256;
+/// Number of signatures submitted concurrently.
 const SUBMITTED_MAX: usize = 64;
-/// Interval between checks. New redemptions meanwhile are signed together.
+/// Interval between checks. Redemptions that arrive in between are signed together.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An unpaid redemption.
@@ -72,11 +72,11 @@ struct UnpaidRedemption {
 
 struct Contract {
     voters: Vec<(Address, u64)>,
-    /// Number of its list of voters.
+    /// Number of the contract's voter list.
     number: u64,
 }
 
-/// A job at the contract, with the data of the call.
+/// A contract job, with its call data.
 type Call = (Job, Vec<u8>);
 
 /// Signs releases for this agent's organisation, and submits complete ones to the contract.
@@ -89,15 +89,15 @@ pub(crate) struct Redeemer {
     schedule: Schedule,
     interval: Duration,
     backlog: Backlog,
-    /// How many of the largest redemptions are passed over, since none of them can be paid now.
+    /// Number of the largest redemptions to skip, because none of them can be paid now.
     skipped: usize,
-    /// The key with which all were signed that the backlog has given.
+    /// The key that has signed all redemptions taken from the backlog so far.
     signed_by: Option<Address>,
     has_warned: bool,
 }
 
 impl Redeemer {
-    /// `turn`: how long each agent has for a job before the next one takes over.
+    /// `turn` is how long each agent has for a job before the next agent takes over.
     pub(crate) fn new(
         service: Service,
         escrow: Escrow,
@@ -120,13 +120,13 @@ impl Redeemer {
         }
     }
 
-    /// Runs while the replica does.
+    /// Runs until the replica stops.
     pub(crate) async fn run(mut self, mut seen: watch::Receiver<ContractState>) -> Result<(), ListenError> {
         let mut position = self.service.replica.position();
         let (mut next_payment, mut embargo) = (Instant::now(), Embargo::default());
         loop {
             let now = seen.borrow_and_update().clone();
-            // If the replica differs from those of others, nothing may be signed.
+            // Sign nothing if this replica differs from the replicas of other agents.
             let is_sure = position.borrow_and_update().difference.is_none();
             let mut has_more = false;
             let may_sign = self.service.replica.read(|state| embargo.allows_signing(state));
@@ -135,9 +135,9 @@ impl Redeemer {
                     has_more = self.sign(&now.released).await?;
                 }
                 if self.payer.is_some() && next_payment <= Instant::now() {
-                    if let Err(trouble) = self.pay(&now.released).await {
+                    if let Err(failure) = self.pay(&now.released).await {
                         tracing::warn!(
-                            "nothing is taken to the contract of {}: {trouble}",
+                            "cannot submit calls to the contract of {}: {failure}",
                             self.escrow.asset
                         );
                     }
@@ -179,7 +179,7 @@ impl Redeemer {
         })
     }
 
-    /// This organisation's current key, if it is here.
+    /// Returns this organisation's current release key, if this agent has it.
     fn own_key(&self) -> Result<Option<Key>, StoreError> {
         let voters = self.service.replica.read(resolution::voters)?;
         let known = voters.get(&self.service.organisation);
@@ -196,14 +196,14 @@ impl Redeemer {
             self.signed_by = address;
             self.backlog.restart();
         }
-        self.backlog.look_again(Instant::now());
+        self.backlog.rescan_if_due(Instant::now());
         let asset = &self.escrow.asset;
         let end = self
             .service
             .replica
             .read(|state| asset::next_redemption(state, asset));
-        let numbers = self.backlog.take(released, end.map_err(failed)?, TOGETHER);
-        let has_more = numbers.len() == TOGETHER;
+        let numbers = self.backlog.take(released, end.map_err(failed)?, BATCH_SIZE);
+        let has_more = numbers.len() == BATCH_SIZE;
         let open = self.read(numbers).map_err(failed)?;
         for open in &open {
             self.backlog.add(open.number, open.amount);
@@ -245,7 +245,7 @@ impl Redeemer {
         match code.map_err(failed)? {
             Code::Ok | Code::Same => {}
             code => tracing::warn!(
-                "the channel does not take the signature for redemption {number} of {asset}: {code}"
+                "the channel rejected the signature for redemption {number} of {asset}: {code}"
             ),
         }
         Ok(())
@@ -255,8 +255,9 @@ impl Redeemer {
         if is_needed && !self.has_warned {
             self.has_warned = true;
             tracing::warn!(
-                "redemptions of {} wait for a signature of {}, but none of its ReleaseKeys is the one that the channel \
-                 knows; next: name the file of that key, or have the voters take up another one",
+                "redemptions of {} need a signature from {}, but no key in ReleaseKeys matches the key \
+                 registered on the channel; next: add the registered key's file to ReleaseKeys, or have the \
+                 voters register another key",
                 self.escrow.asset,
                 self.service.organisation
             );
@@ -290,18 +291,18 @@ impl Redeemer {
         }
         if sent > 0 {
             let asset = &self.escrow.asset;
-            tracing::info!("{sent} calls are on their way to the contract of {asset}");
+            tracing::info!("sent {sent} calls to the contract of {asset}");
         }
         Ok(())
     }
 
-    /// Complete calls whose turn has come. They are marked as tried.
+    /// Returns the fully signed calls for which it is this agent's turn, and marks them as tried.
     fn due(&mut self, released: &RangeSet, contract: &Contract) -> Result<Vec<Call>, StoreError> {
         // A new list changes which signatures are valid, so it is sent alone.
         let calls: Vec<Call> = if let Some(call) = self.new_voters(contract) {
             vec![call]
         } else {
-            let largest = self.backlog.largest(self.skipped, TOGETHER);
+            let largest = self.backlog.largest(self.skipped, BATCH_SIZE);
             let open = self.read(largest)?.into_iter();
             open.filter_map(|open| release_call(&open, contract)).collect()
         };
@@ -317,22 +318,22 @@ impl Redeemer {
         let (count, now) = (contract.voters.len(), Instant::now());
         let mut due = Vec::new();
         for (job, data) in calls {
-            if due.len() < TOGETHER_MAX && self.schedule.has_come(job, place, count, now) {
+            if due.len() < BATCH_MAX && self.schedule.has_come(job, place, count, now) {
                 self.schedule.tried(job, now);
                 due.push((job, data));
             }
         }
-        // Smaller ones get their turn while the largest wait.
-        let is_last = self.backlog.largest(self.skipped + TOGETHER, 1).is_empty();
+        // Smaller redemptions get their turn while the largest are waiting.
+        let is_last = self.backlog.largest(self.skipped + BATCH_SIZE, 1).is_empty();
         self.skipped = if due.is_empty() && !is_last {
-            self.skipped + TOGETHER
+            self.skipped + BATCH_SIZE
         } else {
             0
         };
         Ok(due)
     }
 
-    /// The newest list of voters with enough signatures.
+    /// Returns the call for the latest voter list that has enough signatures.
     fn new_voters(&self, contract: &Contract) -> Option<Call> {
         let Escrow {
             asset,
@@ -362,12 +363,15 @@ impl Redeemer {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "as `map_err` hands it over")]
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "`map_err` passes the error by value"
+)]
 fn failed(error: StoreError) -> ListenError {
     ListenError::Failed(error.to_string())
 }
 
-/// None if there are not enough signatures by the contract's list of voters.
+/// Returns `None` if too few of the contract's voters have signed.
 fn release_call(open: &UnpaidRedemption, contract: &Contract) -> Option<Call> {
     let signatures = complete(&open.digest, &open.signatures, &contract.voters)?;
     let call = abi::releaseCall {
@@ -380,7 +384,8 @@ fn release_call(open: &UnpaidRedemption, contract: &Contract) -> Option<Call> {
 }
 
 async fn contract(providers: &Providers) -> Result<Contract, ProviderError> {
-    let wrong = |_| ProviderError::Wrong("the address of the asset has no escrow contract".to_owned());
+    let wrong =
+        |_| ProviderError::Wrong("no escrow contract found at the asset's contract address".to_owned());
     let voters = providers.view(&abi::getVotersCall.abi_encode()).await?;
     let voters = abi::getVotersCall::abi_decode_returns(&voters).map_err(wrong)?;
     let number = providers.view(&abi::votersNumberCall.abi_encode()).await?;
@@ -391,7 +396,8 @@ async fn contract(providers: &Providers) -> Result<Contract, ProviderError> {
     })
 }
 
-/// Whether the contract is done with a redemption, as far as providers agree: not all have the newest block at the same time.
+/// Returns whether the providers agree that the contract has completed a redemption. They do not all see the latest
+/// block at the same time.
 async fn is_released(providers: &Providers, number: u64) -> bool {
     let call = abi::isReleasedCall {
         number: U256::from(number),

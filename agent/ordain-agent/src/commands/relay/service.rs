@@ -7,6 +7,7 @@ use cli::{Failure, output};
 use prost::Message as _;
 use serde_json::{Value, json};
 use services::modules::relay::NAME;
+use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use super::Relay;
@@ -17,7 +18,7 @@ use crate::api::v1::{
 use crate::commands::arguments;
 use crate::config::DIFFICULTY_METADATA;
 
-/// Prefix of the relay module's records of difficulties above 1.
+/// Key prefix of the relay module's records for difficulties above 1.
 const DIFFICULTY_PREFIX: &[u8] = b"difficulty/";
 
 /// Set the price of a service, or list the services.
@@ -32,27 +33,28 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Set what a service costs. Its name belongs to the member that does so first.
+    /// Set the price of a service. The first member to do so owns the service name.
     ///
-    /// Open sessions keep their price.
+    /// Price changes do not affect open sessions.
     #[command(after_long_help = "Example:
   ordain-agent relay service set weather eur --price 3 --bond 300")]
     Set {
         /// Name of the service: lower-case letters, digits and hyphens.
         service: String,
-        /// Name of the asset in which it is paid.
+        /// Name of the asset in which the service is paid.
         asset: String,
         /// Price of a request, in the asset's unit.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         price: u64,
-        /// What a supplier loses that claims requests which there were not.
+        /// Amount that a supplier forfeits for claiming requests that it did not serve.
         #[arg(long, value_name = "AMOUNT", value_parser = arguments::amount)]
         bond: u64,
-        /// Count one request in this many, at this many times the price, for buyers that accept sampling.
-        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
-        difficulty: u64,
+        /// Sampling rate N: for buyers that accept sampling, count one in N requests and charge N times the price. By
+        /// default the service keeps its current difficulty, which is 1 for a new service.
+        #[arg(long, value_name = "NUMBER")]
+        difficulty: Option<u64>,
     },
-    /// Show the services of the channel, and who serves them.
+    /// List the channel's services and their suppliers.
     #[command(after_long_help = "Examples:
   ordain-agent relay service list
   ordain-agent relay service list --json | jq '.services[] | {name, price}'")]
@@ -74,8 +76,8 @@ impl Args {
                 bond,
                 difficulty,
             } => {
-                let message = format!("a request of {service} costs {price} {asset}");
-                let result = json!({"name": service, "asset": asset, "price": price, "bond": bond});
+                let message = format!("a request to {service} costs {price} {asset}");
+                let mut result = json!({"name": service, "asset": asset, "price": price, "bond": bond});
                 let request = SetServiceRequest {
                     channel,
                     service,
@@ -84,10 +86,13 @@ impl Args {
                     bond,
                 };
                 let mut request = tonic::Request::new(request);
-                request
-                    .metadata_mut()
-                    .insert(DIFFICULTY_METADATA, difficulty.into());
-                api.set_service(request).await?;
+                if let Some(difficulty) = difficulty {
+                    request
+                        .metadata_mut()
+                        .insert(DIFFICULTY_METADATA, difficulty.into());
+                }
+                let response = api.set_service(request).await?;
+                result["difficulty"] = reported_difficulty(response.metadata()).into();
                 output::result(message, &result)
             }
             Action::List { json } => {
@@ -105,6 +110,14 @@ impl Args {
             }
         }
     }
+}
+
+/// The difficulty in a response of `SetService`. Agents without sampling report none.
+fn reported_difficulty(metadata: &MetadataMap) -> u64 {
+    let text = metadata
+        .get(DIFFICULTY_METADATA)
+        .and_then(|text| text.to_str().ok());
+    text.and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
 /// Difficulties above 1, by service. One page of records covers all services that `ListServices` returns.
@@ -142,7 +155,7 @@ fn list(
         return output::json(&json!({"services": services}));
     }
     if services.is_empty() {
-        return output::line("the channel has no services; ordain-agent relay service set makes one");
+        return output::line("the channel has no services; create one with ordain-agent relay service set");
     }
     let rows: Vec<_> = services
         .iter()
@@ -162,7 +175,7 @@ fn list(
     )
 }
 
-/// One row for each supplier, or a single one without.
+/// Returns one row per supplier, or a single row if the service has none.
 fn rows(service: &MeteredService, difficulty: u64) -> Vec<[String; 7]> {
     let row = |supplier: &str, address: &str| {
         [
@@ -217,6 +230,14 @@ mod tests {
         let rows = rows(&service, 16);
         assert_eq!(rows.len(), 2);
         assert_eq!(rows[1][4..], ["b", "https://b", "16"]);
+    }
+
+    #[test]
+    fn set_reports_the_difficulty_of_the_response() {
+        let mut metadata = MetadataMap::new();
+        assert_eq!(reported_difficulty(&metadata), 1);
+        metadata.insert(DIFFICULTY_METADATA, 16.into());
+        assert_eq!(reported_difficulty(&metadata), 16);
     }
 
     #[test]

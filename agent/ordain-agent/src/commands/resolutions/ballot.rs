@@ -75,7 +75,9 @@ pub(super) async fn body(
             let power = required("power", power)?;
             let join = ValidatorJoin {
                 power: power.parse().map_err(|_| {
-                    Failure::usage(format!("power is '{power}', but a whole number is expected"))
+                    Failure::usage(format!(
+                        "invalid value '{power}' for power: expected a whole number"
+                    ))
                 })?,
                 release_key: match key {
                     // An existing voter keeps its key.
@@ -91,7 +93,7 @@ pub(super) async fn body(
         VALIDATOR_REMOVE => {
             let [organisation] = fields(words, ["organisation"])?;
             let organisation = required("organisation", organisation)?;
-            // All voters have to name the same, whether they write a role behind it or not.
+            // All voters must produce the same body, whether or not they append a role to the MSP id.
             let msp_id = OrgPrincipal::of(organisation, RulesVersion::NEWEST).organisation;
             let before = voter(api, channel, msp_id).await?;
             let remove = ValidatorRemove {
@@ -106,7 +108,9 @@ pub(super) async fn body(
             let paid = RedemptionsPaid {
                 asset: required("asset", asset)?.to_owned(),
                 number: number.parse().map_err(|_| {
-                    Failure::usage(format!("number is '{number}', but a whole number is expected"))
+                    Failure::usage(format!(
+                        "invalid value '{number}' for number: expected a whole number"
+                    ))
                 })?,
             };
             Ok(paid.encode_to_vec())
@@ -114,7 +118,7 @@ pub(super) async fn body(
         _ => match words {
             [text] => Ok(bytes_of(text)),
             _ => Err(Failure::usage(format!(
-                "the body of {kind} is one text; put it in quotes"
+                "the body of {kind} must be a single argument; enclose it in quotes"
             ))),
         },
     }
@@ -122,7 +126,8 @@ pub(super) async fn body(
 
 fn release_key(text: &str) -> Result<Bytes, Failure> {
     let key = parse_address(text);
-    let key = key.map_err(|error| Failure::usage(format!("release_key is '{text}', but {error}")))?;
+    let key =
+        key.map_err(|error| Failure::usage(format!("invalid value '{text}' for release_key: {error}")))?;
     Ok(Bytes::copy_from_slice(&key))
 }
 
@@ -151,7 +156,10 @@ fn fields<'a, const N: usize>(
         let field = word.split_once('=');
         let place = field.and_then(|(name, _)| names.iter().position(|known| *known == name));
         let (Some(place), Some((_, value))) = (place, field) else {
-            let message = format!("'{word}' is none of {}=VALUE", names.join("=VALUE, "));
+            let message = format!(
+                "invalid argument '{word}': expected one of {}=VALUE",
+                names.join("=VALUE, ")
+            );
             return Err(Failure::usage(message));
         };
         found[place] = Some(value);
@@ -168,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_text_where_they_can_be() {
+    fn printable_bytes_are_shown_as_text() {
         for (text, bytes) in [
             ("17 arrived", &b"17 arrived"[..]),
             ("0x00ff", &[0, 0xff][..]),
@@ -197,12 +205,15 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_read_in_any_order_and_unknown_ones_are_named() {
+    fn fields_parse_in_any_order_and_reject_unknown_names() {
         let words = ["power=2", "organisation=a=b"].map(str::to_owned);
         let found = fields(&words, ["organisation", "power", "release_key"]).unwrap();
         assert_eq!(found, [Some("a=b"), Some("2"), None]);
         let error = fields(&words, ["organisation"]).unwrap_err().to_string();
-        assert_eq!(error, "'power=2' is none of organisation=VALUE");
+        assert_eq!(
+            error,
+            "invalid argument 'power=2': expected one of organisation=VALUE"
+        );
         required("power", None).unwrap_err();
     }
 }

@@ -1,4 +1,4 @@
-//! A resolution as text and as JSON.
+//! Formats a resolution as text and as JSON.
 
 use serde_json::{Value, json};
 
@@ -15,24 +15,24 @@ pub(super) fn names(organisations: &[String]) -> String {
 
 pub(super) fn power(resolution: &Resolution) -> String {
     match (resolution.stage(), resolution.needed) {
-        (Stage::Open, 0) => "the channel lacks its module".to_owned(),
+        (Stage::Open, 0) => "module not enabled on the channel".to_owned(),
         (Stage::Open, needed) => format!("{} of {needed}", resolution.power),
         _ => "-".to_owned(),
     }
 }
 
-/// A resolution that is over can be voted on again.
+/// A resolution in the `Over` stage can be voted on again.
 pub(super) fn stage(resolution: &Resolution) -> String {
     match resolution.stage() {
-        Stage::New => "in no block yet".to_owned(),
+        Stage::New => "not yet included in a block".to_owned(),
         Stage::Open => "open".to_owned(),
-        Stage::Over if resolution.failure.is_empty() => "too few votes in time".to_owned(),
+        Stage::Over if resolution.failure.is_empty() => "expired with too few votes".to_owned(),
         Stage::Over => format!("failed: {}", resolution.failure),
-        Stage::Done => format!("done in block {}", resolution.block),
+        Stage::Done => format!("executed in block {}", resolution.block),
     }
 }
 
-/// Only requests for a single resolution return its body.
+/// Converts a resolution to JSON. `has_body` is true only for single-resolution requests, because lists omit the body.
 pub(super) fn to_json(resolution: &Resolution, has_body: bool) -> Value {
     let mut value = json!({
         "id": resolution.id,

@@ -19,8 +19,8 @@ use crate::demo::{POLL_INTERVAL, TIMEOUT};
 /// Chain id of Anvil.
 pub(super) const CHAIN: u64 = 31_337;
 const PROGRAM: &str = "anvil";
-const START_TIME_MAX: Duration = Duration::from_secs(20);
-const END_TIME_MAX: Duration = Duration::from_secs(5);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Wei in a unit of the asset.
 const UNIT: u128 = 1_000_000_000;
 /// `deposit(bytes32)`.
@@ -30,7 +30,7 @@ const DEPOSIT: &str = "b214faa5";
 pub(in crate::demo) struct Anvil {
     provider: Provider,
     pub(super) url: String,
-    /// Funded accounts, for which the node signs.
+    /// Funded accounts whose transactions the node signs.
     pub(super) wallets: Vec<Wallet>,
     process: Process,
 }
@@ -41,7 +41,7 @@ pub(super) struct Wallet {
     pub(super) key: String,
 }
 
-/// The node's description of itself.
+/// The configuration that the node writes at startup.
 #[derive(Deserialize)]
 struct NodeInfo {
     available_accounts: Vec<String>,
@@ -50,25 +50,23 @@ struct NodeInfo {
 
 impl Drop for Anvil {
     fn drop(&mut self) {
-        // The npm command ends the node only on SIGTERM. It is killed if that takes long.
+        // The npm wrapper stops the node only on SIGTERM. The process is killed if it does not exit in time.
         let _ = self.process.signal(Signal::TERM);
-        let _ = self.process.wait_for_end(END_TIME_MAX);
+        let _ = self.process.wait_for_end(STOP_TIMEOUT);
     }
 }
 
 /// Explains why the node cannot be started.
 fn missing(error: &io::Error) -> Failure {
     if error.kind() != io::ErrorKind::NotFound {
-        return Failure::new(format!("{PROGRAM} does not start: {error}"));
+        return Failure::new(format!("cannot start {PROGRAM}: {error}"));
     }
-    let message = format!(
-        "{PROGRAM} is not on the PATH: an Ethereum node for trying things out, which this demo needs"
-    );
-    Failure::new(message).hint("npm install --global @foundry-rs/anvil")
+    let message = format!("{PROGRAM} is not on the PATH; this demo requires it to run a local Ethereum node");
+    Failure::new(message).hint("install it with npm install --global @foundry-rs/anvil")
 }
 
 impl Anvil {
-    /// Starts the node with its files in `folder`, and waits until it answers.
+    /// Starts the node with its files in `folder`, and waits until it responds.
     pub(in crate::demo) async fn start(folder: &Path) -> Result<Self, Failure> {
         let port = ports::free().map_err(Failure::new)?;
         let (url, about) = (format!("http://127.0.0.1:{port}"), folder.join("anvil.json"));
@@ -82,7 +80,7 @@ impl Anvil {
         let process = Process::start(command, log).map_err(|error| missing(&error))?;
         let provider = Provider::new(&url);
         let mut anvil = Self {
-            provider: provider.ok_or_else(|| Failure::new(format!("{url} is no URL")))?,
+            provider: provider.ok_or_else(|| Failure::new(format!("invalid URL {url}")))?,
             url,
             wallets: Vec::new(),
             process,
@@ -96,7 +94,7 @@ impl Anvil {
     }
 
     async fn wait(&self) -> Result<(), Failure> {
-        let deadline = Instant::now() + START_TIME_MAX;
+        let deadline = Instant::now() + STARTUP_TIMEOUT;
         while let Err(failure) = self.ask("eth_chainId", json!([])).await {
             if Instant::now() > deadline || !matches!(self.process.ended(), Ok(None)) {
                 let lines = self.process.log().last_lines(5).join("\n");
@@ -109,7 +107,7 @@ impl Anvil {
 
     async fn ask(&self, method: &'static str, params: Value) -> Result<Value, Failure> {
         let answer = self.provider.call(method, params).await;
-        answer.map_err(|trouble| Failure::new(format!("{PROGRAM} {trouble}")))
+        answer.map_err(|cause| Failure::new(format!("{PROGRAM} {cause}")))
     }
 
     /// Returns the receipt of a transaction once it is in a block.
@@ -119,7 +117,7 @@ impl Anvil {
         let receipt = receipt.map_err(Failure::new)??;
         if receipt["status"] != "0x1" {
             return Err(Failure::new(format!(
-                "the contract refuses a transaction: {receipt}"
+                "the contract rejected a transaction: {receipt}"
             )));
         }
         Ok(receipt)
@@ -161,14 +159,14 @@ impl Anvil {
         self.send(transaction).await.map(drop)
     }
 
-    /// Not a voter, as voters pay for releases.
+    /// Returns a wallet that is not a voter's, because voters pay the fees for releases.
     fn payer(&self) -> Result<&str, Failure> {
         let last = self.wallets.last();
-        let last = last.ok_or_else(|| Failure::new(format!("{PROGRAM} has given nobody ether")))?;
+        let last = last.ok_or_else(|| Failure::new(format!("{PROGRAM} has no funded accounts")))?;
         Ok(&last.address)
     }
 
-    /// In units of the asset.
+    /// Returns the balance in units of the asset.
     pub(super) async fn balance(&self, address: &str) -> Result<u64, Failure> {
         let wei = self.ask("eth_getBalance", json!([address, "latest"])).await?;
         let digits = wei.as_str().unwrap_or_default().trim_start_matches("0x");
@@ -190,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_lacks_the_node_is_told_how_to_install_it() {
+    fn missing_anvil_error_includes_install_hint() {
         let failure = missing(&io::ErrorKind::NotFound.into());
         assert!(
             failure.to_string().contains("anvil is not on the PATH"),

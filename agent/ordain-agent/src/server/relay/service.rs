@@ -41,12 +41,12 @@ type Answer<T> = Result<Response<T>, Status>;
 
 pub(crate) struct Service {
     pub(crate) channels: Arc<Channels>,
-    /// Ends endless calls.
+    /// Terminates streaming calls on shutdown.
     pub(crate) stop: CancellationToken,
 }
 
 impl Service {
-    /// Submits a message in the name of the member's account.
+    /// Submits a message on behalf of the member's account.
     async fn order<B: prost::Message>(
         &self,
         channel: &str,
@@ -71,18 +71,26 @@ impl Relay for Service {
     async fn set_service(&self, request: Request<SetServiceRequest>) -> Answer<Done> {
         let member = &self.channels.get(&request.get_ref().channel)?.member;
         let rules = member.replica().position().borrow().rules;
-        let difficulty = difficulty(request.metadata(), rules)?;
+        let service = &request.get_ref().service;
+        let current = member.replica().read(|state| module::difficulty(state, service));
+        let difficulty = difficulty(request.metadata(), rules, current.map_err(failed)?)?;
         let request = request.into_inner();
         let set = |number| SampledService {
-            difficulty,
+            // A difficulty of 1 is encoded as 0, which all rules versions accept.
+            difficulty: if difficulty > 1 { difficulty } else { 0 },
             number,
             service: request.service,
             asset: request.asset,
             price: request.price,
             bond: request.bond,
         };
-        self.order(&request.channel, SET_SERVICE, set, Kind::SetService)
-            .await
+        let mut response = self
+            .order(&request.channel, SET_SERVICE, set, Kind::SetService)
+            .await?;
+        response
+            .metadata_mut()
+            .insert(DIFFICULTY_METADATA, difficulty.into());
+        Ok(response)
     }
 
     async fn list_services(&self, request: Request<ChannelRequest>) -> Answer<ListServicesResponse> {
@@ -115,8 +123,8 @@ impl Relay for Service {
                 return Err(invalid(format!("cannot publish the address: {error}")));
             }
             Err(error) => {
-                let form = "a URL such as https://relay.shop.example:9054 is expected";
-                return Err(invalid(format!("address is '{address}', but {form}: {error}")));
+                let form = "expected a URL such as https://relay.shop.example:9054";
+                return Err(invalid(format!("invalid address '{address}' ({form}): {error}")));
             }
         }
         let offer = |number| wire::Offer {
@@ -177,7 +185,7 @@ impl Relay for Service {
             .map(|asset| asset.to_str().map(str::to_owned));
         let asset = asset
             .transpose()
-            .map_err(|_| invalid(format!("{ASSET_METADATA} is not the name of an asset")))?;
+            .map_err(|_| invalid(format!("{ASSET_METADATA} is not a valid asset name")))?;
         let request = request.into_inner();
         let gateways = Arc::clone(&self.channels.get(&request.channel)?.relay.gateways);
         let gateway = GatewayConfig {
@@ -231,19 +239,20 @@ fn to_api(session: Session) -> RelaySession {
     }
 }
 
-/// The difficulty in the metadata of `SetService`. 0 if every request counts, which all rules accept.
-fn difficulty(metadata: &MetadataMap, rules: RulesVersion) -> Result<u64, Status> {
+/// The difficulty in the metadata of `SetService`, or else the current one.
+fn difficulty(metadata: &MetadataMap, rules: RulesVersion, current: u64) -> Result<u64, Status> {
     let Some(text) = metadata.get(DIFFICULTY_METADATA) else {
-        return Ok(0);
+        return Ok(current);
     };
     match text.to_str().ok().and_then(|text| text.parse().ok()) {
-        Some(1) => Ok(0),
+        Some(1) => Ok(1),
         Some(difficulty @ 2..=DIFFICULTY_MAX) if rules >= RulesVersion::V3 => Ok(difficulty),
         Some(2..=DIFFICULTY_MAX) => Err(Status::failed_precondition(
-            "cannot set a difficulty: sampling needs version 3 of the channel's rules; see ordain-agent setup make --rules newest",
+            "cannot set a difficulty: sampling requires version 3 of the channel's rules; see ordain-agent \
+             setup make --rules newest",
         )),
         _ => Err(invalid(format!(
-            "the difficulty is {text:?}, but a whole number from 1 to {DIFFICULTY_MAX} is expected"
+            "invalid difficulty {text:?}: expected an integer from 1 to {DIFFICULTY_MAX}"
         ))),
     }
 }
@@ -252,7 +261,7 @@ fn invalid(why: String) -> Status {
     Status::invalid_argument(why)
 }
 
-/// The requested settings, within safe limits.
+/// Builds the gateway config from a request, and rejects non-loopback listen addresses.
 fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
     if request.service.is_empty() {
         return Err(invalid("service is missing".to_owned()));
@@ -263,8 +272,8 @@ fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
     };
     let listen = Listen::parse(text).filter(Listen::is_loopback).ok_or_else(|| {
         invalid(format!(
-            "listen is '{text}', but an address of this machine is expected, such as 127.0.0.1:9055: whoever reaches a gateway \
-             spends the account's money"
+            "invalid listen address '{text}': expected a loopback address such as 127.0.0.1:9055, because \
+             anyone who can reach a gateway can spend the account's funds"
         ))
     })?;
     let account = |text: &String| {
@@ -297,14 +306,19 @@ mod tests {
     }
 
     #[test]
+    fn request_without_a_difficulty_keeps_the_current_one() {
+        assert_eq!(difficulty(&MetadataMap::new(), RulesVersion::V3, 16).unwrap(), 16);
+    }
+
+    #[test]
     fn difficulty_needs_a_valid_number_and_version_3() {
         let read = |text: &str, rules| {
             let mut metadata = MetadataMap::new();
             metadata.insert(DIFFICULTY_METADATA, text.parse().unwrap());
-            difficulty(&metadata, rules).map_err(|status| status.code())
+            difficulty(&metadata, rules, 8).map_err(|status| status.code())
         };
         assert_eq!(read("16", RulesVersion::V3), Ok(16));
-        assert_eq!(read("1", RulesVersion::V2), Ok(0));
+        assert_eq!(read("1", RulesVersion::V2), Ok(1));
         assert_eq!(read("16", RulesVersion::V1), Err(tonic::Code::FailedPrecondition));
         for text in ["0", "10001", "many"] {
             assert_eq!(read(text, RulesVersion::V3), Err(tonic::Code::InvalidArgument));
@@ -312,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_serves_this_machine_only() {
+    fn gateway_listens_only_on_loopback() {
         let gateway = gateway(&request()).unwrap();
         assert_eq!(gateway.listen.to_string(), FREE_PORT);
         assert_eq!(gateway.settings, GatewaySettings::new("weather"));
@@ -323,14 +337,14 @@ mod tests {
             });
             let refused = refused.unwrap_err();
             assert!(
-                refused.message().contains("spends the account's money"),
+                refused.message().contains("can spend the account's funds"),
                 "{refused}"
             );
         }
     }
 
     #[test]
-    fn limits_of_a_gateway_are_those_of_the_caller() {
+    fn gateway_uses_the_limits_in_the_request() {
         let account = Account([7; 32]);
         let limited = RunGatewayRequest {
             suppliers: vec![account.to_string()],
@@ -347,7 +361,7 @@ mod tests {
         };
         let refused = super::gateway(&wrong).unwrap_err();
         assert!(
-            refused.message().contains("'shop': an account has 64"),
+            refused.message().contains("'shop': invalid account: expected 64"),
             "{refused}"
         );
     }

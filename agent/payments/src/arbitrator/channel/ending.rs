@@ -1,4 +1,4 @@
-//! Closing a payment channel: the request, and the contracts that follow.
+//! Closes a payment channel: submits the request and resolves the resulting contracts.
 
 use std::sync::Arc;
 
@@ -8,11 +8,12 @@ use super::ChannelArbitrator;
 use crate::PaymentError;
 use crate::arbitrator::contract::contracts;
 use crate::arbitrator::decisions::{newest, register};
+use crate::arbitrator::drive::drive;
 use crate::arbitrator::log::CommitSet;
 use crate::arbitrator::machine::Stage;
-use crate::arbitrator::resolver::{Checkpoint, ContractResolver, Resolver, ResolverKit, drive};
+use crate::arbitrator::resolver::{Checkpoint, Resolver, ResolverKit};
 use crate::arbitrator::watcher::{CloseEvent, Findings};
-use crate::arbitrator::{ArbError, ArbitratorState, DisputedChannel, StateReader};
+use crate::arbitrator::{ArbError, ArbitratorState, ContractResolver, DisputedChannel, StateReader};
 use crate::watch::duties::is_older;
 use state::modules::settlement::states::CLOSE;
 use state::wire::settlement::settlement_message::Kind;
@@ -29,7 +30,7 @@ impl ChannelArbitrator {
         let parts = &self.shared.parts;
         let family = match parts.payments.stop_signing(&self.id).await {
             Ok(family) => family,
-            // The member has removed it before it was opened.
+            // The member removed the payment channel before it was opened.
             Err(PaymentError::Unknown { .. }) => self.family().ok_or(ArbError::Unknown)?,
             Err(error) => return Err(error.into()),
         };
@@ -58,7 +59,7 @@ impl ChannelArbitrator {
             version: seen.ledger.version,
             locks: seen.ledger.locks.clone(),
         };
-        // The old resolvers must not write after this.
+        // Stop the old resolvers first, because they must not write to the log after their contracts are replaced.
         self.resolvers.shutdown().await;
         self.log.log_close(&locks, &resolvers).await?;
         self.logged = Some(locks.version);
@@ -126,12 +127,12 @@ impl ChannelArbitrator {
         }
     }
 
-    /// Reports how it was closed.
-    pub(super) fn tell_end(&self, seen: &Findings) -> Result<(), ArbError> {
+    /// Reports how the payment channel was closed.
+    pub(super) fn report_close(&self, seen: &Findings) -> Result<(), ArbError> {
         if !matches!(seen.stage, Stage::Disputed | Stage::Agreed) {
             return Ok(());
         }
-        self.tell(
+        self.emit(
             self.watcher
                 .classify(seen, self.own_version(), self.is_requested(seen)?),
         );
@@ -146,13 +147,13 @@ impl ChannelArbitrator {
         }
     }
 
-    /// Whether this member has asked the ordering channel to close it.
+    /// Returns whether this member has requested the close on the ordering channel.
     pub(super) fn is_requested(&self, seen: &Findings) -> Result<bool, ArbError> {
         Ok(seen.has_own_request || self.log.has_entered(ArbitratorState::BroadcastCommit)?)
     }
 
     /// Sends an event to subscribers, once.
-    fn tell(&self, event: CloseEvent) {
+    fn emit(&self, event: CloseEvent) {
         self.events.send_if_modified(|events| {
             let is_new = !events.contains(&event);
             if is_new {
@@ -172,7 +173,7 @@ impl ChannelArbitrator {
         self.over.cancel();
         self.resolvers.shutdown().await;
         self.log.wipe_history().await?;
-        self.tell(CloseEvent::Resolved);
+        self.emit(CloseEvent::Resolved);
         self.shared.channels.lock().insert(self.id.clone(), None);
         Ok(())
     }

@@ -11,17 +11,17 @@ use crate::wire::payments::request::Change;
 use crate::wire::payments::{AddLock, Request, Verdict};
 use state::wire::settlement::Balances;
 
-/// What a member knows beside the states of a payment channel. The default is enough for direct payments.
+/// A member's knowledge beyond the states of a payment channel. The default suffices for direct payments.
 #[derive(Clone, Debug, Default)]
 pub struct PairContext {
     /// The current beat of the replica.
     pub now: u64,
     /// Longest delay from submitting a message to its block, in beats.
     pub delay: u64,
-    /// How many beats ahead a lock may expire.
+    /// Maximum number of beats until a lock expires.
     pub lock_max: u64,
-    /// What is known of the hashes that [`Pair::hashes`](crate::pair::Pair::hashes) returns. Requests about
-    /// others are refused.
+    /// Known facts about the hashes that [`Pair::hashes`](crate::pair::Pair::hashes) returns. Requests for other hashes
+    /// are refused.
     pub hashes: BTreeMap<Hash, HashFacts>,
     /// Balances of the sub-channels that can be settled now, by nonce. Filled in by the payment channel.
     pub subs: BTreeMap<Bytes, Balances>,
@@ -29,20 +29,20 @@ pub struct PairContext {
     pub is_settling: bool,
 }
 
-/// What a member knows of a hash from outside of the payment channel in question.
+/// Facts about a hash from outside the payment channel in question.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HashFacts {
     /// The beat at which the preimage was revealed on the ordering channel.
     pub revealed: Option<u64>,
-    /// The preimage is stored, also by the guards.
+    /// The preimage is stored locally and by the guards.
     pub is_known: bool,
-    /// Asset and amount of this member's own payment, in contrast to a forwarded one.
+    /// Asset and amount if this member originated the payment instead of forwarding it.
     pub own: Option<(String, u64)>,
     /// The best incoming lock in another payment channel that is in all states that may be enforced.
     pub incoming: Option<Incoming>,
-    /// The first expiry of any incoming lock in other payment channels.
+    /// The earliest expiry of any incoming lock in other payment channels.
     pub claim_until: Option<u64>,
-    /// The last expiry of any outgoing lock in other payment channels, in any state that may be enforced.
+    /// The latest expiry of any outgoing lock in other payment channels, in any enforceable state.
     pub outgoing: Option<u64>,
 }
 
@@ -56,8 +56,9 @@ pub struct Incoming {
 }
 
 impl Series {
-    /// Whether this member loses nothing by a valid request. That it has made its own requests is checked separately.
-    pub(super) fn judge(&self, request: &Request, outside: &PairContext) -> Result<(), Verdict> {
+    /// Checks that a valid request cannot cause this member a loss. The authenticity of this member's own requests is
+    /// checked separately.
+    pub(super) fn validate(&self, request: &Request, outside: &PairContext) -> Result<(), Verdict> {
         let change = request.change.as_ref().ok_or(Verdict::Bad)?;
         if let Change::SettleSub(settle) = change {
             let is_newest = outside.subs.get(&settle.nonce) == settle.last.as_ref();
@@ -70,31 +71,33 @@ impl Series {
         let is_own = request.part == self.record.part;
         match change {
             Change::AddLock(lock) => {
-                self.judge_new_lock(lock, about, outside)?;
+                self.validate_new_lock(lock, about, outside)?;
                 if is_own {
-                    self.judge_paying(lock, about)
+                    self.validate_outgoing(lock, about)
                 } else {
-                    // Where it pays under the same hash, the preimage may be its receipt, which it keeps.
+                    // If this member has an outgoing payment with the same hash, the preimage may be the receipt for
+                    // that payment, and the member keeps its receipts.
                     check(about.outgoing.is_none(), Verdict::Used)?;
                     // There must be time to use the preimage.
                     let is_in_time = lock.expiry >= outside.now + outside.delay + 2;
                     check(is_in_time, Verdict::Late)
                 }
             }
-            Change::SettleLock(_) if !is_own => self.judge_settling(&hash, about, outside),
-            Change::CancelLock(_) if is_own => self.judge_giving_back(&hash, about, outside),
+            Change::SettleLock(_) if !is_own => self.validate_settle(&hash, about, outside),
+            Change::CancelLock(_) if is_own => self.validate_cancel(&hash, about, outside),
             _ => Ok(()),
         }
     }
 
-    /// Checks for both payer and receiver.
-    fn judge_new_lock(
+    /// Performs the checks that apply to both payer and recipient.
+    fn validate_new_lock(
         &self,
         lock: &AddLock,
         about: &HashFacts,
         outside: &PairContext,
     ) -> Result<(), Verdict> {
-        // Also if the same state removes it: a hash is used once in all states that may be enforced.
+        // Reject this even if the same state removes the old lock: a hash may be used only once across all enforceable
+        // states.
         let stands = self
             .complete
             .locks
@@ -109,7 +112,7 @@ impl Series {
 
     /// The preimage is the payer's receipt, so the hash must be unused. A forwarded payment has to be covered by an
     /// incoming lock.
-    fn judge_paying(&self, lock: &AddLock, about: &HashFacts) -> Result<(), Verdict> {
+    fn validate_outgoing(&self, lock: &AddLock, about: &HashFacts) -> Result<(), Verdict> {
         if about.outgoing.is_some() {
             return Err(Verdict::Used);
         }
@@ -126,8 +129,8 @@ impl Series {
         check(is_covered, Verdict::Unsafe)
     }
 
-    /// The payer settles if it has the preimage, and enough time to use it itself.
-    fn judge_settling(&self, hash: &Hash, about: &HashFacts, outside: &PairContext) -> Result<(), Verdict> {
+    /// The payer settles a lock only if the payer has the preimage and enough time to claim its own incoming lock.
+    fn validate_settle(&self, hash: &Hash, about: &HashFacts, outside: &PairContext) -> Result<(), Verdict> {
         let expiry = self.expiry(hash).ok_or(Verdict::Unknown)?;
         if !about.is_known {
             return Err(Verdict::Unsafe);
@@ -141,13 +144,9 @@ impl Series {
         check(is_in_time, Verdict::Late)
     }
 
-    /// The receiver cancels if nobody can claim money from it with the same hash any more.
-    fn judge_giving_back(
-        &self,
-        hash: &Hash,
-        about: &HashFacts,
-        outside: &PairContext,
-    ) -> Result<(), Verdict> {
+    /// The recipient cancels a lock only if no other member can still claim funds from the recipient with the same
+    /// hash.
+    fn validate_cancel(&self, hash: &Hash, about: &HashFacts, outside: &PairContext) -> Result<(), Verdict> {
         let expiry = self.expiry(hash).ok_or(Verdict::Unknown)?;
         let is_alive = |expiry: u64| outside.now < expiry || about.revealed.is_some_and(|beat| beat < expiry);
         let is_needed = about.is_known || about.outgoing.is_some_and(is_alive);

@@ -1,6 +1,6 @@
-//! The follower: asks for changes, and signs proposals that it has checked.
+//! The follower requests changes, and signs proposals after checking them.
 
-use super::{PairContext, Series, Step, TOGETHER_MAX, read};
+use super::{MAX_BATCH_SIZE, PairContext, Series, Step, read};
 use crate::pair::changes::next_state;
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
@@ -8,9 +8,9 @@ use crate::wire::payments::{Ask, Propose, Refuse, Request, Sign};
 use state::wire::settlement::{LedgerState, Part, Signed};
 
 impl Series {
-    /// Sends requests that the leader does not have yet, as many as it accepts at a time.
+    /// Sends the requests that the leader does not have yet, up to the number that the leader accepts at a time.
     pub(super) fn ask(&mut self) -> Step {
-        let last = self.complete.follower_done + TOGETHER_MAX as u64;
+        let last = self.complete.follower_done + MAX_BATCH_SIZE as u64;
         let open = &self.record.open;
         let from = open.partition_point(|request| request.number <= self.asked_until);
         let new = open[from..].iter().take_while(|request| request.number <= last);
@@ -31,7 +31,7 @@ impl Series {
             return say(self.signature());
         }
         if self.complete.r#final {
-            return Step::default(); // it pays at once, so whatever follows is worth nothing
+            return Step::default(); // a final state pays out immediately, so later states are worthless
         }
         let Some(LedgerState { version, .. }) = read(&self.record, &propose.state) else {
             return Step::default();
@@ -40,7 +40,7 @@ impl Series {
             return Step::default();
         }
         if !self.is_signed_by_other(&propose.state, &propose.signature) {
-            return Step::default(); // not the leader's word
+            return Step::default(); // not signed by the leader
         }
         let expected = if propose.is_void {
             self.void(version).ok_or_else(Vec::new)
@@ -57,7 +57,7 @@ impl Series {
         let state = match expected {
             Ok(expected) => expected,
             Err(_) if version != self.complete.version + 1 || propose.is_void => {
-                return Step::default(); // there is one in between
+                return Step::default(); // an intermediate version is missing
             }
             Err(refused) => {
                 self.record.refused = version;
@@ -78,7 +78,7 @@ impl Series {
         };
         let decided = self.complete_with(state, signed, propose.changes);
         if propose.is_void {
-            self.asked_until = 0; // what the refused state had is asked for anew
+            self.asked_until = 0; // resend the requests of the refused state
         }
         let ask = self.ask().send;
         Step {
@@ -90,7 +90,7 @@ impl Series {
         }
     }
 
-    /// The void after a refused version: the content of the newest complete state.
+    /// Returns the void that follows a refused version. It has the content of the latest complete state.
     fn void(&self, version: u64) -> Option<LedgerState> {
         let is_after_refused =
             self.record.refused > self.complete.version && version == self.record.refused + 1;
@@ -100,8 +100,8 @@ impl Series {
         })
     }
 
-    /// The state after these changes. The error lists those that this member would lose by. It is empty for other
-    /// reasons, such as a payment that this member has not requested.
+    /// Returns the state after these changes. The error lists the changes that would cause this member a loss. The list
+    /// is empty for other failures, such as a payment that this member did not request.
     fn expected(&self, changes: &[Request], outside: &PairContext) -> Result<LedgerState, Vec<Request>> {
         let is_possible = |request: &Request| {
             let change = request.change.as_ref();
@@ -114,7 +114,7 @@ impl Series {
         let state = next_state(&self.complete, changes).ok_or_else(Vec::new)?;
         let wanted = changes.iter().filter(|request| !request.is_refused());
         let refused = wanted.filter_map(|request| {
-            let verdict = self.judge(request, outside).err()?;
+            let verdict = self.validate(request, outside).err()?;
             Some(Request {
                 change: None,
                 verdict: verdict.into(),
@@ -129,15 +129,15 @@ impl Series {
         }
     }
 
-    /// Whether this member has made the request that is proposed as its own.
+    /// Returns whether this member really made a request that the proposal attributes to it.
     fn has_asked(&self, request: &Request) -> bool {
         let open = &self.record.open;
         let first = open.first().map_or(0, |first| first.number);
-        let place = request
+        let index = request
             .number
             .checked_sub(first)
-            .and_then(|place| usize::try_from(place).ok());
-        let own = place.and_then(|place| open.get(place));
+            .and_then(|index| usize::try_from(index).ok());
+        let own = index.and_then(|index| open.get(index));
         own.is_some_and(|own| match (&own.change, &request.change) {
             // The leader adds the balances.
             (Some(Change::SettleSub(own)), Some(Change::SettleSub(other))) => own.nonce == other.nonce,
@@ -163,7 +163,8 @@ fn say(kind: Option<Kind>) -> Step {
 fn refuse(version: u64, refused: Vec<Request>) -> Kind {
     Kind::Refuse(Refuse {
         version,
-        reason: "it is not the newest state with changes that I agree to".to_owned(),
+        reason: "the proposed state does not match the latest state with the valid changes applied"
+            .to_owned(),
         refused,
     })
 }

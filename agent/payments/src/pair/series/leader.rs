@@ -1,10 +1,10 @@
-//! The leader: proposes one state at a time, with all pending requests.
+//! The leader proposes one state at a time, with all pending requests.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{PairContext, Series, Step, TOGETHER_MAX};
+use super::{MAX_BATCH_SIZE, PairContext, Series, Step};
 use crate::pair::changes::{apply, count, hash_of, is_alone};
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
@@ -19,7 +19,7 @@ struct Proposal {
 }
 
 impl Series {
-    /// Proposes the next state, unless one waits for a signature or the last one is final.
+    /// Proposes the next state, unless a proposed state is awaiting a signature or the latest state is final.
     pub(super) fn propose(&mut self, outside: &PairContext) -> Step {
         let is_idle = self.record.open.is_empty() && self.asked.is_empty();
         if self.record.half.is_some() || self.is_over() || is_idle || outside.is_settling {
@@ -46,7 +46,7 @@ impl Series {
                 version: self.complete.version + 1,
                 ..self.complete.clone()
             },
-            changes: Vec::with_capacity(count.min(TOGETHER_MAX)),
+            changes: Vec::with_capacity(count.min(MAX_BATCH_SIZE)),
         };
         let mut firsts = self.record.open.first().into_iter().chain(self.asked.front());
         if let Some(settling) = firsts.find_map(|request| to_settle(request, outside)) {
@@ -63,8 +63,8 @@ impl Series {
         next
     }
 
-    /// Adds requests of one member up to one that needs a state for itself, and returns that if it closes the payment
-    /// channel.
+    /// Adds one member's requests, stopping at the first request that needs a separate state. Returns that request if
+    /// it closes the payment channel.
     fn gather<'a>(
         &self,
         requests: impl Iterator<Item = &'a Request>,
@@ -72,7 +72,7 @@ impl Series {
         outside: &PairContext,
     ) -> Option<&'a Request> {
         for request in requests {
-            if next.changes.len() >= TOGETHER_MAX {
+            if next.changes.len() >= MAX_BATCH_SIZE {
                 return None;
             }
             match request.change.as_ref().filter(|_| !request.is_refused()) {
@@ -89,15 +89,15 @@ impl Series {
         self.complete.subs.iter().any(|sub| sub.nonce == *nonce)
     }
 
-    /// Adds a request. It is marked as refused if it does not apply or this member would lose by it.
+    /// Adds a request, marking it as refused if it does not apply or would cause this member a loss.
     fn add(&self, mut request: Request, next: &mut Proposal, outside: &PairContext) {
         if count(&mut next.state, &request).is_none() {
             return;
         }
         if !request.is_refused() {
-            let judged = self.judge(&request, outside);
-            let judged = judged.and_then(|()| apply(&mut next.state, &request));
-            if let Err(verdict) = judged {
+            let validated = self.validate(&request, outside);
+            let validated = validated.and_then(|()| apply(&mut next.state, &request));
+            if let Err(verdict) = validated {
                 request.set_verdict(verdict);
             }
         }
@@ -136,7 +136,7 @@ impl Series {
         let mut last = in_half.max(waiting).max(self.complete.follower_done);
         for request in ask.requests {
             let is_next = request.number == last + 1 && request.part() == Part::Follower;
-            if is_next && self.asked.len() < TOGETHER_MAX && self.can_wait(&request) {
+            if is_next && self.asked.len() < MAX_BATCH_SIZE && self.can_wait(&request) {
                 last = request.number;
                 self.asked.push_back(Request {
                     verdict: Verdict::Good.into(),
@@ -171,7 +171,8 @@ impl Series {
         true
     }
 
-    /// Puts the follower's requests of a refused state back into the queue. The leader's own are in the record.
+    /// Puts the follower's requests from a refused state back into the queue. The leader's own requests are still in
+    /// the record.
     fn wait_again(&mut self, changes: Vec<Request>) {
         let of_follower = changes
             .into_iter()
@@ -244,7 +245,7 @@ impl Series {
             version: refuse.version + 1,
             ..self.complete.clone()
         };
-        self.pass_over(&refuse.refused);
+        self.skip_refused(&refuse.refused);
         self.record.void = Some(self.half_signed(&void, Vec::new()));
         Step {
             is_changed: true,
@@ -254,7 +255,7 @@ impl Series {
     }
 
     /// Marks requests that the follower has refused.
-    fn pass_over(&mut self, refused: &[Request]) {
+    fn skip_refused(&mut self, refused: &[Request]) {
         let in_half = self.record.half.iter_mut().flat_map(|half| &mut half.changes);
         let all = self.record.open.iter_mut().chain(&mut self.asked).chain(in_half);
         for request in all {
@@ -268,8 +269,8 @@ impl Series {
     }
 }
 
-/// Adds the current balances to a request that settles a sub-channel. None for other requests, and while a state of the
-/// sub-channel is half-signed.
+/// Adds the current balances to a request that settles a sub-channel. Returns `None` for other requests, and while a
+/// state of the sub-channel is half-signed.
 fn to_settle(request: &Request, outside: &PairContext) -> Option<Request> {
     let Some(Change::SettleSub(settle)) = request.change.as_ref().filter(|_| !request.is_refused()) else {
         return None;

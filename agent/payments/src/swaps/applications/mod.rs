@@ -24,7 +24,7 @@ use state::modules::swap_channel::{Agreement, PERMIT};
 use state::store::Store;
 use state::wire::settlement::Part;
 
-/// Prefix of the keys of clients' cursors.
+/// Key prefix of client cursors.
 const CURSORS: &[u8] = b"multi-ledger cursor/";
 
 type Handles = (StatesPub, AdjudicatorSub);
@@ -62,8 +62,9 @@ impl MultiLedgerWatcher {
         states.collect()
     }
 
-    /// Stores a complete state of a multi-ledger channel, if both ledgers would still accept it. Any other state is not stored:
-    /// it might reach only one ledger. The check is repeated after the write, so a state can be stored despite an error.
+    /// Stores a complete state of a multi-ledger channel if both ledgers would still accept the state. Otherwise the
+    /// state is not stored, because it might reach only one ledger. The check is repeated after the write, so a state
+    /// can be stored despite an error.
     pub async fn publish(
         &self,
         ct: Ct,
@@ -86,7 +87,7 @@ impl MultiLedgerWatcher {
             .await
             .map_err(|error| failed(&error))?;
         let _turn = self.0.0.turn.lock().await;
-        // Checked again after each wait, since a full disk may have delayed it beyond the dispute window.
+        // Check again after each wait, because a full disk may have delayed the write beyond the dispute window.
         let confirm = || {
             self.0
                 .confirm(&agreement, Some(&state))
@@ -125,7 +126,8 @@ impl MultiLedgerWatcher {
         self.0.watched(&(id.clone(), None))
     }
 
-    /// Runs `work` to completion even if the caller cancels, so that memory and disk agree. None if the caller has cancelled.
+    /// Runs `work` to completion even if the caller cancels, so that memory and disk agree. Returns `None` if the
+    /// caller has cancelled.
     async fn complete<T: Send + 'static>(
         &self,
         ct: Ct,
@@ -165,7 +167,7 @@ impl MultiLedgerWatcher {
     async fn stop(self, id: PaymentChannelId) -> Result<(), WatchError> {
         let _turn = self.0.0.turn.lock().await;
         let (agreement, _) = self.record(&id).ok_or(WatchError::Unknown)?;
-        // Before the events end, which would be an error for the client.
+        // Cancel the handles first, or the client would see the end of the events as an error.
         if let Some(handles) = self.0.0.handles.lock().remove(&id) {
             handles.cancel();
         }
@@ -185,7 +187,7 @@ impl MultiLedgerWatcher {
             .await?)
     }
 
-    /// New handles for the client, which replace its earlier ones.
+    /// Creates new handles for the client, replacing its earlier ones.
     fn handles(&self, id: &PaymentChannelId) -> Result<Handles, WatchError> {
         let (record, over) = (key(&[CURSORS, id]), Ct::new());
         let cursor = relay::cursor(self.cursors(), &record)?;
@@ -209,7 +211,7 @@ impl MultiLedgerWatcher {
         ))
     }
 
-    /// The watcher of the ordering channel that a payment channel names.
+    /// Returns the watcher for the ordering channel that is specified in a payment channel's params.
     fn watcher_for(&self, state: &SignedState) -> Result<local::Watcher, WatchError> {
         let ledger = self
             .0
@@ -235,7 +237,7 @@ impl MultiLedgerWatcher {
     }
 }
 
-/// None if the params, the state or the permit are invalid.
+/// Returns the agreement, or `None` if the params, the state or the permit are invalid.
 fn check(first: &MultiLedgerState) -> Option<Agreement> {
     let agreement = first.agreement()?;
     let is_permit = first.permit.is_empty()

@@ -1,4 +1,4 @@
-//! One life of a swap channel, and what the honest member is promised at its end.
+//! One lifetime of a swap channel, and the guarantees that must hold for the honest member at its end.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -6,7 +6,8 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::adversary::Adversary;
 use crate::swaps::channel::Channel;
-use crate::swaps::duties::{self, Duties, View, Views};
+use crate::swaps::duties::{self, Duties};
+use crate::swaps::view::{View, Views};
 use crate::wire::swaps::{Offer, Record, Watched};
 use state::modules::settlement::states::other;
 use state::modules::swap_channel::testing::{agreement, key_of, say, signed_params, skip_to};
@@ -16,24 +17,26 @@ use state::wire::settlement::{Balances, Part};
 use state::wire::swap_channel::Waive;
 use state::wire::swap_channel::swap_channel_message::Kind;
 
-/// The member closes then, if nobody has.
+/// The step at which the member closes, unless the swap channel is already closed.
 const CLOSES_AT: u64 = 40;
 const STEPS_MAX: u64 = 400;
 
-/// What goes wrong beside the partner, and what is promised then.
+/// Failures other than the Byzantine partner, and the guarantee that holds for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum World {
-    /// One clock may have half the speed. Both ledgers end with the same balances.
+    /// One clock may run at half speed. Both ledgers end with the same balances.
     Timely,
-    /// One clock has a fifth of the speed. The member has no less than one of its last states gives it on both.
+    /// One clock runs at a fifth of the speed. On both ledgers, the member receives at least its balance in one of its
+    /// latest states.
     Slow,
-    /// A dishonest guard has given the permit to the partner. The same.
+    /// A Byzantine guard has leaked the permit to the partner. The guarantee is that of `Slow`.
     LeakedPermit,
-    /// One ledger orders nothing for long. The same for a follower; a leader has the worse of its last states on each ledger.
+    /// One ledger stalls for a long time. A follower has the guarantee of `Slow`; a leader gets the worse of its last
+    /// states on each ledger.
     Stalled,
 }
 
-/// What a member or its guard does wrong.
+/// A bug injected into the member or its guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     DisputeNotCopied,
@@ -51,10 +54,10 @@ struct Ledger {
     chain: Chain,
     steps_per_beat: u64,
     stalled: std::ops::Range<u64>,
-    /// The partner has no money there.
+    /// The partner has no funds on this ledger.
     refuses_to_open: bool,
-    /// Of the member and its guard, with the step in which they are ordered.
-    under_way: Vec<(u64, Kind)>,
+    /// In-flight messages of the member and its guard, with the step at which each is ordered.
+    in_flight: Vec<(u64, Kind)>,
 }
 
 pub(super) struct Episode {
@@ -63,7 +66,7 @@ pub(super) struct Episode {
     random: StdRng,
     ledgers: [Ledger; 2],
     member: Channel,
-    /// From then until [`CLOSES_AT`], or for good once a dispute has begun.
+    /// The member is offline from this step until [`CLOSES_AT`], or permanently once a dispute has begun.
     off_at: u64,
     guard: Watched,
     adversary: Adversary,
@@ -85,7 +88,7 @@ impl Episode {
             steps_per_beat: 1,
             stalled: 0..0,
             refuses_to_open: random.random_bool(0.04),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
         });
         let mut adversary = Adversary::new(other(part), &mut random);
         let odd = &mut ledgers[random.random_range(0..2)];
@@ -111,7 +114,7 @@ impl Episode {
 
     pub(super) fn play(mut self) -> Result<(), String> {
         let guard_looks = self.random.random_range(0..2);
-        // The member signs by what it has seen a step ago.
+        // The member signs based on its view from the previous step.
         let mut seen = self.views();
         for step in 0..STEPS_MAX {
             for ledger in &mut self.ledgers {
@@ -119,7 +122,7 @@ impl Episode {
             }
             let views = self.views();
             if View::are_closed(&views) {
-                return self.judge(&views);
+                return self.verify(&views);
             }
             let is_disputed = views.iter().flatten().any(|view| view.dispute().is_some());
             if step < self.off_at || (step >= CLOSES_AT && !is_disputed) {
@@ -132,7 +135,7 @@ impl Episode {
             self.adversary_acts(step);
             seen = views;
         }
-        Err("the money is never paid out".to_owned())
+        Err("the funds were never paid out".to_owned())
     }
 
     fn views(&self) -> Views {
@@ -149,7 +152,7 @@ impl Episode {
         self.fault == Some(fault)
     }
 
-    /// What a faulty watcher makes of the ledgers.
+    /// Returns the ledgers as a faulty watcher sees them.
     fn blurred(&self, views: &Views) -> Views {
         let mut views = views.clone();
         let channels = views.iter_mut().flatten().flat_map(|view| &mut view.channel);
@@ -178,15 +181,15 @@ impl Episode {
         if self.has(Fault::SignsBeforeTheGuardHasIt) {
             self.guard = self.member.watched();
         }
-        let heard = self.adversary.say(&self.member, &mut self.random);
-        self.member.advance(&key, Some(&heard), &seen, true);
+        let partner_update = self.adversary.say(&self.member, &mut self.random);
+        self.member.advance(&key, Some(&partner_update), &seen, true);
         if !self.has(Fault::SignsBeforeTheGuardHasIt) {
             self.guard = self.member.watched();
         }
-        self.adversary.hear(&self.member.update());
+        self.adversary.receive(&self.member.update());
         let (member, views) = (&self.member, self.blurred(views));
         let mut duties = duties::of_member(member, &views);
-        // The messages of its two arbitrators.
+        // The messages of the member's two arbitrators.
         for place in 0..2 {
             let close = duties::close_request(member, &key, &views, place);
             let close = close.filter(|_| duties::must_close(member, &views, place));
@@ -239,15 +242,15 @@ impl Episode {
             }
             let ledger = &mut self.ledgers[place];
             let is_refused = ledger.refuses_to_open && matches!(kind, Kind::Open(_));
-            if !is_refused && ledger.under_way.iter().all(|(_, other)| *other != kind) {
+            if !is_refused && ledger.in_flight.iter().all(|(_, other)| *other != kind) {
                 ledger
-                    .under_way
+                    .in_flight
                     .push((step + self.random.random_range(0..=1), kind));
             }
         }
     }
 
-    /// It comes last in a step, so that nobody sees it before the next one.
+    /// The adversary acts last in each step, so its messages are not visible until the next one.
     fn adversary_acts(&mut self, step: u64) {
         for ledger in &mut self.ledgers {
             ledger.order(step);
@@ -263,7 +266,7 @@ impl Episode {
         }
     }
 
-    fn judge(&self, views: &Views) -> Result<(), String> {
+    fn verify(&self, views: &Views) -> Result<(), String> {
         let (agreement, part) = (&self.member.agreement, self.member.part);
         let has = self
             .ledgers
@@ -278,7 +281,7 @@ impl Episode {
         let mut last: Vec<_> = signed.filter(|state| state.version > newest.version).collect();
         last.push(newest);
         if let Some(state) = last.iter().find(|state| !self.agreed.contains(&state.balances)) {
-            return Err(format!("nobody has agreed to {:?}", state.balances));
+            return Err(format!("the user never agreed to {:?}", state.balances));
         }
         let own = last.iter().flat_map(|state| &state.balances);
         let own: Vec<&Vec<u64>> = own.map(|balances| balances.of(part)).collect();
@@ -293,7 +296,7 @@ impl Episode {
             }
             _ => own.iter().any(|own| own[0] <= has[0] && own[1] <= has[1]),
         };
-        let broken = || format!("the {part:?} has {has:?}, and its last states say {own:?}");
+        let broken = || format!("the {part:?} has {has:?}, but its last states give it {own:?}");
         is_kept.then_some(()).ok_or_else(broken)
     }
 }
@@ -308,7 +311,7 @@ impl Ledger {
 
     fn order(&mut self, step: u64) {
         if !self.stalled.contains(&step) {
-            for (_, kind) in self.under_way.extract_if(.., |(at, _)| *at <= step) {
+            for (_, kind) in self.in_flight.extract_if(.., |(at, _)| *at <= step) {
                 say(&mut self.chain, kind);
             }
         }

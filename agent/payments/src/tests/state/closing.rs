@@ -1,4 +1,4 @@
-//! What becomes of a payment channel that has to be closed, or has not to be. The tests stand in for the arbitrator.
+//! Tests when a payment channel is closed and when it is not. The tests act as the arbitrator.
 
 use std::future::pending;
 use std::io;
@@ -10,30 +10,31 @@ use super::*;
 use crate::arbitrator::{self, ChainArbitrator, PaymentChannels};
 use crate::closing::CloseRequest;
 use crate::preimages::Hash;
+use crate::watch::Watcher as _;
 use crate::wire::guard::Watched;
 use crate::wire::payments::{Ask, Refuse, SettleLock};
 use crate::{Family, PaymentError};
 
-/// What Bob's arbitrator is asked to close.
+/// Returns the queue of close requests for Bob's arbitrator.
 fn wanted(bob: &Bob) -> mpsc::Receiver<CloseRequest> {
     bob.payments.0.closer.inbox.lock().take().unwrap()
 }
 
-/// Whether it is asked for nothing more. Time is paused, and so goes on only when nothing else is left to be done.
+/// Returns whether no further close is requested. Time is paused, so it advances only when all tasks are idle.
 async fn is_quiet(wanted: &mut mpsc::Receiver<CloseRequest>) -> bool {
     timeout(Duration::from_secs(1), wanted.recv()).await.is_err()
 }
 
-/// A guard elsewhere that is never there.
+/// A remote guard that is always unreachable.
 pub(super) fn away() -> remote::Watcher {
     let (store, events) = (open(&Disk::default()), mocks::EventSubscriber::default());
     let refuse = || async { io::Result::<DuplexStream>::Err(io::ErrorKind::ConnectionRefused.into()) };
     remote::Watcher::new("guard", store, events, refuse)
 }
 
-/// Bob has passed on to Carol what comes from Alice. No guard elsewhere takes the preimage that Carol shows him.
+/// Bob has forwarded Alice's payment to Carol. No remote guard accepts the preimage that Carol reveals to him.
 #[tokio::test]
-async fn a_payment_channel_can_be_closed_while_a_guard_of_another_one_is_away() {
+async fn close_succeeds_while_other_channels_guard_is_offline() {
     let (mut chain, from_alice) = opened();
     chain.issue(carol().account(), 50);
     let to_carol = Pair::new(&chain, [bob(), carol()]);
@@ -67,7 +68,7 @@ async fn a_payment_channel_can_be_closed_while_a_guard_of_another_one_is_away() 
         })),
         ..PairMessage::default()
     };
-    bob.hear(&carol(), message).await;
+    bob.receive(&carol(), message).await;
     let waits = async {
         let has_preimage = |kept: Watched| !kept.preimages.is_empty();
         while !bob.guard.kept(&from_alice.id()).await.is_some_and(has_preimage) {
@@ -76,16 +77,16 @@ async fn a_payment_channel_can_be_closed_while_a_guard_of_another_one_is_away() 
     };
     timeout(TIMEOUT, waits)
         .await
-        .expect("Bob's own guard has the preimage");
+        .expect("Bob's local guard should have the preimage");
     let id = to_carol.id();
     let stopped = timeout(TIMEOUT, bob.payments.stop_signing(&id)).await;
-    stopped.expect("it stops").unwrap();
+    stopped.expect("signing should stop").unwrap();
     bob.life.end().await;
 }
 
-/// Bob has to give the money back, and would lose nothing by waiting until Alice is there again.
+/// Bob must refund the payment, and loses nothing by waiting until Alice is back online.
 #[tokio::test]
-async fn a_payment_channel_is_not_closed_for_money_of_the_member_that_is_away() {
+async fn channel_stays_open_for_refund_to_offline_partner() {
     let (mut chain, pair) = opened();
     chain.wait_until(20);
     let mut state = pair.state(1, 6, 10);
@@ -106,9 +107,9 @@ async fn a_payment_channel_is_not_closed_for_money_of_the_member_that_is_away() 
     bob.life.end().await;
 }
 
-/// Bob leads, and Alice does not sign the end: he can only close it alone.
+/// Bob leads and Alice refuses to sign the final state, so he can only close unilaterally.
 #[tokio::test]
-async fn the_arbitrator_is_asked_once_however_often_a_partner_refuses_the_end() {
+async fn repeated_refusals_trigger_one_close_request() {
     let (mut chain, _) = signed();
     let pair = Pair::new(&chain, [bob(), alice()]);
     assert_eq!(pair.open(&mut chain), Code::Ok);
@@ -129,18 +130,18 @@ async fn the_arbitrator_is_asked_once_however_often_a_partner_refuses_the_end() 
         kind: Some(pair_message::Kind::Refuse(refuse)),
         ..PairMessage::default()
     };
-    bob.hear(&alice(), message.clone()).await;
+    bob.receive(&alice(), message.clone()).await;
     let asked = timeout(TIMEOUT, wanted.recv())
         .await
-        .expect("it has to be closed");
+        .expect("a close should be requested");
     assert_eq!(asked.unwrap().0, id);
     tokio::time::pause();
-    bob.hear(&alice(), message).await;
+    bob.receive(&alice(), message).await;
     assert!(is_quiet(&mut wanted).await);
     bob.life.end().await;
 }
 
-/// Bob's payment channels. One of them never says that it has stopped.
+/// Bob's payment channels, one of which hangs in `stop_signing`.
 struct Stuck(Payments, Id);
 
 #[async_trait]
@@ -170,7 +171,7 @@ impl PaymentChannels for Stuck {
 }
 
 #[tokio::test]
-async fn a_payment_channel_that_cannot_be_closed_holds_up_no_other_one() {
+async fn stuck_close_does_not_block_other_channels() {
     let (mut chain, stuck) = opened();
     chain.issue(carol().account(), 50);
     let other = Pair::new(&chain, [bob(), carol()]);
@@ -193,9 +194,53 @@ async fn a_payment_channel_that_cannot_be_closed_holds_up_no_other_one() {
     let (first, second) = (stuck.id(), other.id());
     tokio::select! {
         biased;
-        _ = payments.ask_to_close(&first) => panic!("it never stops"),
+        _ = payments.ask_to_close(&first) => panic!("the stuck close should never complete"),
         closed = payments.ask_to_close(&second) => closed.unwrap(),
-        () = sleep(TIMEOUT) => panic!("it waits for the first one"),
+        () = sleep(TIMEOUT) => panic!("the second close is blocked by the first"),
     }
+    bob.life.end().await;
+}
+
+#[tokio::test]
+async fn shared_guard_record_is_deleted_only_after_the_payout() {
+    let (mut chain, pair) = opened();
+    let (orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[]).await;
+    let shared = bob.guard.of("north");
+    let first = crate::watch::SignedState {
+        params: pair.params.clone(),
+        sub: None,
+        state: None,
+    };
+    drop(
+        shared
+            .start_watching_ledger_channel(Ct::new(), first)
+            .await
+            .unwrap(),
+    );
+    let guard = bob.guard.confirming(&bob.payments.0.replica, bob.payments.gate());
+    let connect = move || {
+        let ((near, far), guard) = (tokio::io::duplex(1 << 16), guard.clone());
+        tokio::spawn(async move { remote::serve_account(far, "north", alice().account(), &guard).await });
+        async move { Ok::<_, std::io::Error>(near) }
+    };
+    let (store, events) = (open(&Disk::default()), mocks::EventSubscriber::default());
+    let client = remote::Watcher::new("guard", store, events, connect);
+    client.stop_watching(Ct::new(), pair.id()).await.unwrap();
+    assert!(shared.kept(&pair.id()).await.is_some());
+
+    let known = chain.blocks.len();
+    assert_eq!(
+        pair.register(&mut chain, Some(Part::Leader), None, Vec::new()),
+        Code::Ok
+    );
+    chain.wait_until(W + 1);
+    assert_eq!(pair.conclude(&mut chain), Code::Ok);
+    for block in &chain.blocks[known..] {
+        orderer.append(block.clone());
+    }
+    until(|| bob.payments.0.replica.position().borrow().height >= chain.height).await;
+    client.stop_watching(Ct::new(), pair.id()).await.unwrap();
+    assert_eq!(shared.count(), 0);
     bob.life.end().await;
 }

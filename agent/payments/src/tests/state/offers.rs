@@ -1,21 +1,21 @@
-//! What others can have from Bob without asking him: his signature, his money, and his trust in what they pay.
+//! Tests the limits on what Bob accepts automatically: offers, deposits and incoming payments.
 
 use super::*;
 use crate::wire::payments::Offer;
 use ::state::modules::settlement::states::OPEN;
 use ::state::testing::list;
 
-/// Payment channels that are signed and in no block, of one organisation.
+/// Per-organisation limit on payment channels that are signed but not in a block.
 const UNOPENED_MAX: usize = 256;
 
-/// An account that anybody can make. It has no money.
+/// Creates a new account without funds, as anyone can.
 fn account(number: usize) -> AccountKey {
     let mut seed = [9; 32];
     seed[..8].copy_from_slice(&(number as u64).to_be_bytes());
     AccountKey::from_seed(seed)
 }
 
-/// A payment channel into which Bob is to put so much.
+/// Creates an offer that asks Bob to deposit `amount`.
 fn offered(chain: &Chain, from: AccountKey, amount: u64, nonce: u8) -> Pair {
     let mut pair = Pair::new(chain, [from, bob()]);
     pair.params.first = each(1, amount);
@@ -33,66 +33,66 @@ async fn offer(member: &Bob, pair: &Pair) {
         kind: Some(pair_message::Kind::Offer(Box::new(offer))),
         ..PairMessage::default()
     };
-    member.hear(&pair.keys[0], message).await;
+    member.receive(&pair.keys[0], message).await;
 }
 
-/// Returns when he has judged all that was said, and written what he signs.
-async fn judged(member: &Bob) {
-    member.hear(&alice(), PairMessage::default()).await; // says nothing, and is taken after the others
+/// Waits until Bob has checked all offers and stored those that he accepts.
+async fn validated(member: &Bob) {
+    member.receive(&alice(), PairMessage::default()).await; // an empty message, processed after the others
     until(|| member.heard.capacity() == member.heard.max_capacity()).await;
     until(|| member.payments.0.accepting.lock().is_empty()).await;
 }
 
-/// Each payment channel costs Bob and his guards memory, a task and a place, and accounts cost nothing.
+/// Each payment channel costs Bob and his guards memory, a task and a slot, whereas accounts are free.
 #[tokio::test]
-async fn an_organisation_without_money_has_a_limit_for_signatures_whatever_accounts_it_makes() {
+async fn unopened_channel_limit_applies_across_organisations_accounts() {
     let (chain, _) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
     for number in 0..=UNOPENED_MAX {
         offer(&member, &offered(&chain, account(number), 0, 0)).await;
     }
-    judged(&member).await;
+    validated(&member).await;
     assert_eq!(member.payments.ids().len(), UNOPENED_MAX);
     member.life.end().await;
 }
 
 #[tokio::test]
-async fn bob_puts_in_so_much_in_all_and_not_each_time_that_somebody_asks() {
+async fn deposit_limit_is_cumulative_across_offers() {
     let (chain, _) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
     for nonce in 0..5 {
         offer(&member, &offered(&chain, alice(), ACCEPTED / 2, nonce)).await;
     }
-    judged(&member).await;
+    validated(&member).await;
     assert_eq!(member.payments.ids().len(), 2);
     member.life.end().await;
 }
 
-/// Alice has both signatures. She could open all of them once he has forgotten what he puts in.
+/// Alice has both signatures, so she could open all the payment channels if Bob stopped counting his deposits.
 #[tokio::test]
-async fn money_that_bob_has_signed_for_counts_although_alice_withdraws_her_offer() {
+async fn withdrawn_offer_still_counts_towards_deposit_limit() {
     let (chain, _) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
     for (nonce, amount) in [(0, 0), (1, ACCEPTED)] {
         let pair = offered(&chain, alice(), amount, nonce);
         offer(&member, &pair).await;
-        judged(&member).await;
-        member.hear(&alice(), withdrawal(&pair)).await;
-        judged(&member).await;
+        validated(&member).await;
+        member.receive(&alice(), withdrawal(&pair)).await;
+        validated(&member).await;
         assert_eq!(member.goes_on(&pair.id()).await, amount > 0);
     }
     offer(&member, &offered(&chain, alice(), 1, 2)).await;
-    judged(&member).await;
+    validated(&member).await;
     assert_eq!(member.payments.ids().len(), 1, "there is nothing left to put in");
     member.life.end().await;
 }
 
-/// Alice would close it with an old state before a guard can answer, or keep his money away for a year.
+/// Otherwise Alice could close with an old state before a guard can refute it, or tie up Bob's funds for a year.
 #[tokio::test]
-async fn bob_signs_no_window_that_is_too_short_or_too_long() {
+async fn window_outside_limits_is_declined() {
     let (chain, _) = signed();
     let (_orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
@@ -100,29 +100,29 @@ async fn bob_signs_no_window_that_is_too_short_or_too_long() {
         let mut pair = offered(&chain, alice(), 0, nonce);
         pair.params.window = window;
         offer(&member, &pair).await;
-        judged(&member).await;
+        validated(&member).await;
         assert_eq!(member.payments.ids().len(), signed, "{window}");
     }
     member.life.end().await;
 }
 
-/// The task of a payment channel waits for a guard that is away, and its messages are more than its queue takes.
+/// A payment channel's task waits for an offline guard, and its messages overflow its queue.
 #[tokio::test]
-async fn a_payment_channel_that_waits_does_not_keep_bob_from_hearing_others() {
+async fn blocked_channel_does_not_delay_other_peers() {
     let (chain, pair) = opened();
     let (_orderer, address) = orderer(&chain).await;
     let known = [(&pair, follower(&pair))];
     let member = Bob::start_with(address, chain.sealed(), &known, vec![closing::away()]).await;
     for _ in 0..2000 {
-        member.hear(&alice(), payment(&pair, 5)).await;
+        member.receive(&alice(), payment(&pair, 5)).await;
     }
-    judged(&member).await;
+    validated(&member).await;
     member.life.end().await;
 }
 
-/// He cannot see that Alice has closed it, and taken what she pays him with.
+/// Bob cannot see whether Alice has closed the payment channel and withdrawn the funds that she pays him with.
 #[tokio::test]
-async fn nothing_is_received_while_the_channel_cannot_be_followed() {
+async fn no_payment_is_received_while_replica_is_stuck() {
     const NEWER: &str = "newer";
     let (chain, pair) = opened();
     let (orderer, address) = orderer(&chain).await;
@@ -144,10 +144,10 @@ async fn nothing_is_received_while_the_channel_cannot_be_followed() {
     assert_eq!(position.borrow().height, known as u64 + 1);
 
     let mut received = member.payments.received();
-    member.hear(&alice(), payment(&pair, 5)).await;
-    judged(&member).await;
+    member.receive(&alice(), payment(&pair, 5)).await;
+    validated(&member).await;
     assert!(member.goes_on(&pair.id()).await);
-    assert!(received.try_recv().is_err(), "it is worth nothing");
+    assert!(received.try_recv().is_err(), "the payment should not be reported");
     assert_eq!(member.payments.distrust(), Some(crate::ReplicaFault::Stuck));
     member.life.end().await;
 }

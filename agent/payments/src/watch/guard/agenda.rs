@@ -1,4 +1,4 @@
-//! Schedule of the payment channels to check. Its size does not depend on idle ones.
+//! The schedule of payment channels to check. Idle payment channels take no space in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +9,9 @@ use crate::watch::local::FamilyId;
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     looks: BTreeSet<(u64, FamilyId)>,
-    /// Payment channels by the last beat that they need.
+    /// Payment channels, ordered by the beat until which they need the clock to run.
     clocks: BTreeSet<(u64, FamilyId)>,
-    /// Their entries in both sets.
+    /// Each payment channel's entries in both sets.
     entries: BTreeMap<FamilyId, DueBeats>,
 }
 
@@ -22,13 +22,13 @@ struct DueBeats {
 }
 
 impl Agenda {
-    pub(super) fn look_now(&mut self, family: FamilyId) {
+    pub(super) fn check_now(&mut self, family: FamilyId) {
         let clock = self.entries.get(&family).and_then(|entry| entry.clock);
         let look = Some(0);
         self.set(family, DueBeats { look, clock });
     }
 
-    /// Those to check by beat `now`. They stay until [`note`](Self::note) is called.
+    /// Returns the payment channels that are due by beat `now`. They remain due until [`note`](Self::note) is called.
     pub(super) fn due(&self, now: u64) -> Vec<FamilyId> {
         let due = self.looks.iter().take_while(|(beat, _)| *beat <= now);
         due.map(|(_, family)| family.clone()).collect()
@@ -43,7 +43,7 @@ impl Agenda {
         self.set(family, entry);
     }
 
-    /// The last beat that any of them needs.
+    /// Returns the latest beat until which any payment channel needs the clock to run.
     pub(super) fn clock_until(&self) -> Option<u64> {
         self.clocks.last().map(|(beat, _)| *beat)
     }
@@ -91,10 +91,10 @@ mod tests {
     }
 
     #[test]
-    fn each_family_is_due_once_at_the_beat_that_was_noted_last() {
+    fn family_is_due_once_at_last_scheduled_beat() {
         let mut agenda = Agenda::default();
         for number in [1, 2, 3] {
-            agenda.look_now(family(number));
+            agenda.check_now(family(number));
         }
         assert_eq!(agenda.due(0), [family(1), family(2), family(3)]);
         agenda.note(family(1), &duties(None, None));
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(agenda.due(7), [family(3)]);
         assert_eq!(agenda.due(8), [family(3), family(2)]);
         assert_eq!(agenda.clock_until(), Some(30));
-        agenda.look_now(family(3));
+        agenda.check_now(family(3));
         assert_eq!(agenda.due(0), [family(3)]);
         agenda.note(family(3), &duties(None, None));
         assert_eq!(agenda.clock_until(), Some(20));

@@ -2,8 +2,8 @@
 //! before the replica has caught up.
 //!
 //! ```text
-//! orderers ──> Replica: the fold, some thousand messages a second
-//!        └───> here: the same blocks, newest first, and only each Register ──> Guard: the answer that it would give later
+//! orderers ──> Replica: the fold, a few thousand messages per second
+//!        └───> here: the same blocks, newest first, and only each Register ──> Guard: an early refutation
 //! ```
 
 use std::ops::Range;
@@ -24,12 +24,13 @@ use state::replica::{Position, Replica};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{Register, SettlementMessage};
 
-/// Blocks in the first step back from the newest one.
+/// Number of blocks in the first step back from the newest block.
 const FIRST_STEP: u64 = 64;
-/// While one orderer is down, the client looks for a pruned block for minutes.
+/// Timeout for opening a block stream. While one orderer is down, the client would otherwise search for a pruned block
+/// for minutes.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends the messages to submit, while the replica runs.
+/// Sends the messages to submit to `answers`, until the replica stops.
 pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answers: mpsc::Sender<Kind>) {
     let reader = Reader {
         watcher,
@@ -37,7 +38,7 @@ pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answ
         answers,
     };
     let mut position = replica.position();
-    // A new or restored agent does not wait until it notices that it is behind.
+    // Query the height, so that a new or restored agent need not wait until its replica detects the lag.
     let height = reader.client.height().await.unwrap_or_default();
     let is_late = |position: &Position| {
         position.is_behind || position.trouble.is_some() || position.height + FIRST_STEP < height
@@ -47,11 +48,11 @@ pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, answ
         let Ok(next) = behind else {
             return; // the agent is stopping
         };
-        // A replica that cannot read its next block clears its trouble at each retry, without progress.
+        // A replica that cannot read its next block clears its error on each retry without making progress.
         let caught_up = async {
             let _ = position
                 .wait_for(|position| position.height > next && !is_late(position))
-                .await; // or the agent is stopping
+                .await; // fails only if the agent is stopping
         };
         tokio::select! {
             () = reader.read_from(next) => sleep(PAUSE).await,
@@ -67,7 +68,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads the existing blocks from `next` on, and meanwhile the new ones. Returns after an error.
+    /// Concurrently reads the existing blocks starting at `next` and any new blocks. Returns after an error.
     async fn read_from(&self, next: u64) {
         let Ok(height) = self.client.height().await else {
             return;
@@ -82,8 +83,8 @@ impl Reader {
         }
     }
 
-    /// Reads the newest blocks first: only a recent dispute can still be won, and the oldest blocks may be pruned. The step
-    /// doubles while blocks are there, and is halved to find the first block that is not pruned.
+    /// Reads the newest blocks first, because only a recent dispute can still be won and the oldest blocks may be
+    /// pruned. The step size doubles while blocks are available, and is halved to find the first unpruned block.
     async fn read_back(&self, mut range: Range<u64>) {
         let (mut step, mut has_failed) = (FIRST_STEP, false);
         while !range.is_empty() && step > 0 {
@@ -97,10 +98,10 @@ impl Reader {
         }
     }
 
-    /// Answers the old states in some blocks. Returns whether all were read.
+    /// Refutes the old states in a range of blocks. Returns whether all blocks were read.
     async fn read(&self, range: Range<u64>) -> bool {
         let Ok(Ok(mut blocks)) = timeout(OPEN_TIMEOUT, self.client.blocks(range.start)).await else {
-            tracing::debug!("block {} cannot be read ahead of the state", range.start);
+            tracing::debug!("cannot read block {} ahead of the replica", range.start);
             return false;
         };
         for _ in range {
@@ -118,7 +119,7 @@ impl Reader {
         for family in self.watcher.families_of(&register.id) {
             let kept = self.watcher.watched(&family);
             if let Some(answer) = kept.and_then(|kept| answer_ahead(&kept, register)) {
-                let _ = self.answers.send(Kind::Register(answer)).await; // or the guard is stopping
+                let _ = self.answers.send(Kind::Register(answer)).await; // fails only if the guard is stopping
             }
         }
     }
@@ -143,6 +144,7 @@ fn register(message: Message) -> Option<Register> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::path::Path;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
@@ -155,27 +157,26 @@ mod tests {
 
     use super::*;
     use crate::watch::channel::Events;
-    use crate::watch::{Ct, SignedState, Watcher as _, guard};
+    use crate::watch::{AdjudicatorSub, Ct, SignedState, StatesPub, Watcher as _, guard};
     use state::crash::disk::{Disk, Trouble};
     use state::fold::{BlockCtx, Code, Module, StateTx};
     use state::life::TaskGroup;
     use state::modules::Rules;
     use state::modules::settlement::payment_channel;
     use state::modules::settlement::states::LEDGER_STATE;
-    use state::modules::settlement::testing::{Pair, alice, bob};
+    use state::modules::settlement::testing::{Pair, alice, bob, opened};
     use state::store::Store;
     use state::submit::Submitter;
-    use state::testing::{Chain, MATERIAL, client, signer};
+    use state::testing::{Chain, MATERIAL, client, signer, until};
     use state::wire::settlement::{LedgerState, Part, Signed};
 
     const SLOW: &str = "slow";
-    /// Of a message of that module, while it is slow. All of them together take much longer than the fold may be busy.
+    /// Processing time of one message of the slow module. The total far exceeds the time for which the fold may be
+    /// busy.
     const WORK: Duration = Duration::from_millis(20);
     const MESSAGES: usize = 1000;
-    const TIMEOUT: Duration = Duration::from_secs(30);
-    const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-    /// Rules that keep the fold busy while a test wants that.
+    /// A module that keeps the fold busy while its flag is set.
     struct Slow(Arc<AtomicBool>);
 
     impl Module for Slow {
@@ -191,7 +192,8 @@ mod tests {
         }
     }
 
-    /// A payment channel of Alice and Bob, much work for the fold, and then an old state that Alice shows.
+    /// Builds a chain with a payment channel between Alice and Bob, many slow messages, and then an old state
+    /// registered by Alice.
     fn chain(rules: Rules) -> (Chain, Pair) {
         let mut chain = Chain::bare(rules);
         let mut setup = chain.setup();
@@ -199,9 +201,7 @@ mod tests {
             name: SLOW.to_owned(),
             version: 1,
         });
-        let setup = chain.signed_setup(&setup);
-        assert_eq!(chain.send(vec![setup]), [Code::Ok]);
-        chain.send(Vec::new());
+        assert_eq!(chain.activate(&setup), Code::Ok);
         for key in [alice(), bob()] {
             chain.issue(key.account(), 50);
         }
@@ -217,21 +217,69 @@ mod tests {
         (chain, pair)
     }
 
-    async fn until(holds: impl Fn() -> bool) {
-        let held = async {
-            while !holds() {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        timeout(TIMEOUT, held).await.expect("it comes to that");
-    }
-
     fn store() -> Store {
         Store::on(InMemoryBackend::new(), Path::new("store")).unwrap()
     }
 
+    /// A replica, and a guard that has state 10.
+    struct Agent {
+        task_group: TaskGroup,
+        replica: Replica,
+        newest: Signed,
+        states: StatesPub,
+        _events: AdjudicatorSub,
+    }
+
+    impl Agent {
+        async fn start(orderer: SocketAddr, rules: Rules, [state, own]: [Store; 2], pair: &Pair) -> Self {
+            let (task_group, client) = (TaskGroup::default(), client(&[orderer]));
+            let replica =
+                Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+            let submitter =
+                Submitter::start(client, replica.clone(), own.clone(), task_group.clone()).unwrap();
+            let (events, tag) = (Events::new(replica.clone()), *replica.channel());
+            let watcher = Watcher::open(own, tag, "bank", events, submitter.clone()).unwrap();
+            let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
+            let first = SignedState {
+                params: pair.params.clone(),
+                sub: None,
+                state: Some(newest.clone()),
+            };
+            let (states, events) = watcher
+                .start_watching_ledger_channel(Ct::new(), first)
+                .await
+                .unwrap();
+            task_group.spawn(guard::run(watcher, replica.clone(), submitter, "bank"));
+            Self {
+                task_group,
+                replica,
+                newest,
+                states,
+                _events: events,
+            }
+        }
+
+        fn height(&self) -> u64 {
+            self.replica.position().borrow().height
+        }
+
+        async fn until_refuted(&self, orderer: &FakeOrderer) {
+            let is_newest = |register: Register| register.ledger.as_ref() == Some(&self.newest);
+            until(|| {
+                orderer
+                    .blocks()
+                    .iter()
+                    .rev()
+                    .take(20)
+                    .flat_map(registers)
+                    .any(is_newest)
+            })
+            .await;
+        }
+    }
+
     #[tokio::test(flavor = "multi_thread")]
-    async fn an_old_state_is_answered_before_the_fold_comes_to_it() {
+    async fn old_state_is_refuted_ahead_of_the_fold() {
         let is_slow = Arc::<AtomicBool>::default();
         let rules = || Rules::default().with(Slow(Arc::clone(&is_slow)));
         let (chain, pair) = chain(rules());
@@ -240,44 +288,23 @@ mod tests {
         is_slow.store(true, Ordering::Relaxed);
 
         let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
-        let (life, client) = (TaskGroup::default(), client(&[address]));
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules(), store(), &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), store(), life.clone()).unwrap();
-        let events = Events::new(replica.clone());
-        let tag = *replica.channel();
-        let watcher = Watcher::open(store(), tag, "bank", events, submitter.clone()).unwrap();
-        let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
-        let first = SignedState {
-            params: pair.params.clone(),
-            sub: None,
-            state: Some(newest.clone()),
-        };
-        let started = watcher.start_watching_ledger_channel(Ct::new(), first).await;
-        let _ends = started.unwrap();
-        let guarded = replica.clone();
-        life.spawn(async move { guard::run(watcher, guarded, submitter, "bank").await });
-
-        let is_answer = |register: &Register| register.ledger.as_ref() == Some(&newest);
-        let is_answered = || {
-            orderer.blocks()[count..]
-                .iter()
-                .flat_map(registers)
-                .any(|seen| is_answer(&seen))
-        };
-        until(is_answered).await;
-        let height = replica.position().borrow().height;
-        assert!(height < count as u64 - 1, "the fold was there already");
+        let agent = Agent::start(address, rules(), [store(), store()], &pair).await;
+        agent.until_refuted(&orderer).await;
+        assert!(agent.height() < count as u64 - 1, "the fold was there already");
         is_slow.store(false, Ordering::Relaxed);
         let stands = || -> Option<LedgerState> {
-            let channel = replica.read(|state| payment_channel(state, &pair.id())).unwrap();
+            let channel = agent
+                .replica
+                .read(|state| payment_channel(state, &pair.id()))
+                .unwrap();
             channel?.dispute?.ledger
         };
         until(|| stands().is_some_and(|ledger| ledger.version == 10)).await;
-        life.end().await;
+        agent.task_group.end().await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn old_state_is_answered_although_earlier_blocks_are_pruned() {
+    async fn old_state_is_refuted_despite_pruned_blocks() {
         let rules = || Rules::default().with(Slow(Arc::default()));
         let (mut chain, pair) = chain(rules());
         // The dispute is in the first block that can be verified, well before the newest one.
@@ -289,88 +316,44 @@ mod tests {
             chain.send(Vec::new());
         }
         let (orderer, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, chain.sealed()).await;
-        let (life, client) = (TaskGroup::default(), client(&[address]));
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules(), store(), &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), store(), life.clone()).unwrap();
-        let (events, tag) = (Events::new(replica.clone()), *replica.channel());
-        let watcher = Watcher::open(store(), tag, "bank", events, submitter.clone()).unwrap();
-        let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
-        let first = SignedState {
-            params: pair.params.clone(),
-            sub: None,
-            state: Some(newest.clone()),
-        };
-        let _ends = watcher
-            .start_watching_ledger_channel(Ct::new(), first)
-            .await
-            .unwrap();
-        let guarded = replica.clone();
-        life.spawn(async move { guard::run(watcher, guarded, submitter, "bank").await });
-        until(|| {
-            let blocks = orderer.blocks();
-            let mut seen = blocks.iter().rev().take(20).flat_map(registers);
-            seen.any(|register| register.ledger.as_ref() == Some(&newest))
-        })
-        .await;
-        assert!(replica.position().borrow().height <= 2);
-        life.end().await;
+        let agent = Agent::start(address, rules(), [store(), store()], &pair).await;
+        agent.until_refuted(&orderer).await;
+        assert!(agent.height() <= 2);
+        agent.task_group.end().await;
     }
 
-    /// After the window the old state would win.
+    /// After the dispute window ends, the old state would be paid out.
     #[tokio::test(flavor = "multi_thread")]
-    async fn an_old_state_is_answered_while_the_disk_is_full() {
-        let mut chain = Chain::new(Rules::default());
-        for key in [alice(), bob()] {
-            chain.issue(key.account(), 50);
-        }
-        let pair = Pair::new(&chain, [alice(), bob()]);
-        assert_eq!(pair.open(&mut chain), Code::Ok);
+    async fn old_state_is_refuted_while_disk_is_full() {
+        let (mut chain, pair) = opened();
         let (orderer, address) =
             FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
-        let (life, client) = (TaskGroup::default(), client(&[address]));
         let disks = [Disk::default(), Disk::default()];
-        let [state, own] = disks.each_ref().map(|disk| {
+        let stores = disks.each_ref().map(|disk| {
             let disk = disk.clone();
             let open = move || Builder::new().create_with_backend(disk.clone());
             Store::reopening(open, Path::new("store")).unwrap()
         });
-        let (genesis, rules) = (&MATERIAL.genesis, Rules::default());
-        let replica = Replica::start(client.clone(), genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), own.clone(), life.clone()).unwrap();
-        let (events, tag) = (Events::new(replica.clone()), *replica.channel());
-        let watcher = Watcher::open(own, tag, "bank", events, submitter.clone()).unwrap();
-        let newest = pair.sign(LEDGER_STATE, &pair.state(10, 5, 15));
-        let first = SignedState {
-            params: pair.params.clone(),
-            sub: None,
-            state: Some(newest.clone()),
-        };
-        let started = watcher.start_watching_ledger_channel(Ct::new(), first).await;
-        let (states, _events) = started.unwrap();
-        until(|| replica.position().borrow().height == chain.height).await;
-        let guarded = replica.clone();
-        life.spawn(async move { guard::run(watcher, guarded, submitter, "bank").await });
-
+        let agent = Agent::start(address, Rules::default(), stores, &pair).await;
+        until(|| agent.height() >= chain.height).await;
         for disk in &disks {
             disk.fail(Some(Trouble::Full));
         }
-        // It waits for the disk, and the answer must not wait for it.
-        life.spawn(async move { drop(states.preimage(Ct::new(), [7; 32]).await) });
+        // This write blocks on the disk, and must not delay the refutation.
+        let states = agent.states.clone();
+        agent
+            .task_group
+            .spawn(async move { drop(states.preimage(Ct::new(), [7; 32]).await) });
         let old = pair.state(3, 12, 8);
         let shown = pair.register(&mut chain, Some(Part::Leader), Some(&old), vec![]);
         assert_eq!(shown, Code::Ok);
         orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
-        let is_answered = || {
-            let blocks = orderer.blocks();
-            let mut seen = blocks.iter().flat_map(registers);
-            seen.any(|register| register.ledger.as_ref() == Some(&newest))
-        };
-        until(is_answered).await;
-        life.end().await;
+        agent.until_refuted(&orderer).await;
+        agent.task_group.end().await;
     }
 
     #[test]
-    fn only_an_older_state_is_answered() {
+    fn only_older_states_are_refuted() {
         let pair = Pair::on(state::account::ChannelTag([7; 32]), [alice(), bob()]);
         let state = |version| pair.sign(LEDGER_STATE, &pair.state(version, 5, 15));
         let watched = crate::wire::guard::Watched {

@@ -1,15 +1,15 @@
-//! The loop of a guard: compares stored states with the ordering channel, and submits what is due.
+//! The guard's main loop: compares stored states with the ordering channel, and submits due messages.
 //!
 //! ```text
 //! a block, a beat ──┐
-//! a publish ────────┼──> Agenda: whom to look at ──> duties ──> Submitter
-//! a start ──────────┘                ^──────────────────┘ when to look again      ^
+//! a publish ────────┼──> Agenda: due channels ─────> duties ──> Submitter
+//! a start ──────────┘                ^──────────────────┘ time of next check      ^
 //! ahead: old states in blocks that the state does not have yet ────────────────────┘
 //! ```
 //!
-//! It depends on the current state and not on single events, so restarts, missed events and second guards need no
-//! special handling. A block costs work only for its payment channels and those with an open dispute or an expiring
-//! lock.
+//! The loop uses the current state instead of individual events, so restarts, missed events and additional guards need
+//! no special handling. A block causes work only for the payment channels that it affects and for those with an open
+//! dispute or an expiring lock.
 
 mod agenda;
 mod ahead;
@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 
 use super::channel::submission_key;
+pub use super::duties::delay;
 use super::duties::{Duties, duties};
 use super::event::read_new;
 use super::local::{FamilyId, Watcher};
@@ -31,7 +32,6 @@ use agenda::Agenda;
 use state::fold::{Code, StateTx, beats};
 use state::modules::{RulesVersion, clock, settlement, setup};
 use state::replica::Replica;
-use state::replica::gate::{DELAY, DELAY_BEATS_MIN};
 use state::store::StoreError;
 use state::submit::Submitter;
 use state::wire::clock::{ClockMessage, Wake, clock_message};
@@ -40,11 +40,11 @@ use state::wire::settlement::settlement_message::Kind;
 
 /// Key prefix of messages for the clock.
 const WAKE: &str = "wake/";
-/// Payment channels checked at a time.
-const TOGETHER_MAX: usize = 1000;
-/// Queue of answers to blocks that were read ahead.
+/// Maximum number of payment channels checked per batch.
+const MAX_BATCH_SIZE: usize = 1000;
+/// Capacity of the queue of refutations from the read-ahead.
 const AHEAD_MAX: usize = 100;
-/// Before reading ahead again after an error.
+/// Delay before retrying the read-ahead after an error.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Key of a submitted message, and its result.
@@ -60,12 +60,12 @@ struct Guard {
     next_event: u64,
     submissions: JoinSet<Submitted>,
     /// Keys of pending messages: at most a few for each payment channel.
-    under_way: BTreeSet<String>,
-    /// Key of the last rejected message for the clock, which is not sent again at each block.
+    in_flight: BTreeSet<String>,
+    /// Key of the last rejected clock message, so that it is not resent at every block.
     refused_wake: Option<String>,
 }
 
-/// Defends all payment channels of `watcher` while the replica runs. `organisation` is the one that submits.
+/// Defends all payment channels of `watcher` until the replica stops. `organisation` is the submitting organisation.
 pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organisation: &str) {
     let mut position = replica.position();
     let mut guard = Guard {
@@ -76,11 +76,11 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
         organisation: organisation.to_owned(),
         agenda: Agenda::default(),
         submissions: JoinSet::new(),
-        under_way: BTreeSet::new(),
+        in_flight: BTreeSet::new(),
         refused_wake: None,
     };
     for family in guard.watcher.families() {
-        guard.agenda.look_now(family);
+        guard.agenda.check_now(family);
     }
     let (answers, mut ahead) = mpsc::channel(AHEAD_MAX);
     let client = guard.submitter.client().clone();
@@ -90,7 +90,7 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
     reading.spawn(supervisor::Task::scoped("guard read-ahead").run(read_ahead));
     loop {
         if let Err(error) = guard.look() {
-            tracing::warn!("payment channels are not looked at before the next block: {error}");
+            tracing::warn!("cannot check payment channels, retrying at the next block: {error}");
         }
         tokio::select! {
             changed = position.changed() => {
@@ -106,19 +106,19 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
 }
 
 impl Guard {
-    /// Checks all payment channels with news, and those that are due.
+    /// Checks all payment channels that have changed or are due.
     fn look(&mut self) -> Result<(), StoreError> {
         for family in self.watcher.take_changed() {
-            self.agenda.look_now(family);
+            self.agenda.check_now(family);
         }
         while let Some(events) = read_new(&self.replica, &mut self.next_event)? {
             let families = events
                 .iter()
                 .flat_map(|event| self.watcher.families_of(&event.family));
-            families.for_each(|family| self.agenda.look_now(family));
+            families.for_each(|family| self.agenda.check_now(family));
         }
         let beat = self.replica.position().borrow().beat;
-        for families in self.agenda.due(beat).chunks(TOGETHER_MAX) {
+        for families in self.agenda.due(beat).chunks(MAX_BATCH_SIZE) {
             self.look_at(families)?;
         }
         self.keep_clock()
@@ -129,10 +129,10 @@ impl Guard {
         for family in families {
             match self.watcher.watched(family) {
                 Some(watched) => kept.push((family.clone(), watched)),
-                None => self.agenda.note(family.clone(), &Duties::default()), // stopped
+                None => self.agenda.note(family.clone(), &Duties::default()), // no longer watched
             }
         }
-        for (family, duties) in self.replica.read(|state| judge(kept, state))? {
+        for (family, duties) in self.replica.read(|state| compute_duties(kept, state))? {
             self.agenda.note(family, &duties);
             duties.due.into_iter().for_each(|kind| self.settle(kind));
         }
@@ -145,7 +145,7 @@ impl Guard {
         self.submit(submission_key(&message), settlement::NAME, message);
     }
 
-    /// Keeps the clock running for what the ordering channel does not know.
+    /// Keeps the clock running for deadlines that the ordering channel does not know about.
     fn keep_clock(&mut self) -> Result<(), StoreError> {
         let Some(until) = self.agenda.clock_until() else {
             return Ok(());
@@ -165,7 +165,7 @@ impl Guard {
     }
 
     fn submit(&mut self, key: String, module: &'static str, message: impl prost::Message + 'static) {
-        if !self.under_way.insert(key.clone()) {
+        if !self.in_flight.insert(key.clone()) {
             return;
         }
         let submitter = self.submitter.clone();
@@ -176,40 +176,38 @@ impl Guard {
         });
     }
 
-    /// Removes a finished submission. The next check decides what is left to do.
+    /// Removes a finished submission. The next check determines the remaining work.
     fn note(&mut self, done: Result<Submitted, JoinError>) {
         match done {
             Ok((key, code)) => {
-                self.under_way.remove(&key);
+                self.in_flight.remove(&key);
                 match code {
                     Ok(code) => {
-                        tracing::info!("guard: {key} is in a block: {code}");
+                        tracing::info!("guard: {key} was included in a block: {code}");
                         if code != Code::Ok && key.starts_with(WAKE) {
                             self.refused_wake = Some(key);
                         }
                     }
-                    Err(error) => tracing::warn!("guard: {key} is not submitted: {error}"),
+                    Err(error) => tracing::warn!("guard: cannot submit {key}: {error}"),
                 }
             }
-            // The key is unknown after a panic. Submitting a pending message again joins it.
-            Err(_) => self.under_way.clear(),
+            // The key of a task that panicked is unknown. Clearing all keys is safe, because a resubmission joins the
+            // pending submission.
+            Err(_) => self.in_flight.clear(),
         }
     }
 }
 
-/// Longest delay from submitting a message to its block, in beats of this channel.
-pub fn delay(state: &StateTx<'_>) -> u64 {
-    beats(&setup::current(state), DELAY).max(DELAY_BEATS_MIN.into())
-}
-
 /// The duties for these payment channels.
-fn judge(kept: Vec<(FamilyId, Watched)>, state: &StateTx<'_>) -> Vec<(FamilyId, Duties)> {
+fn compute_duties(kept: Vec<(FamilyId, Watched)>, state: &StateTx<'_>) -> Vec<(FamilyId, Duties)> {
     let (now, delay) = (clock::beat(state), delay(state));
-    let judge = |(family, watched): (FamilyId, Watched)| (family, duties(&watched, state, now, delay));
-    kept.into_iter().map(judge).collect()
+    let compute_duties =
+        |(family, watched): (FamilyId, Watched)| (family, duties(&watched, state, now, delay));
+    kept.into_iter().map(compute_duties).collect()
 }
 
-/// The message that keeps the clock running until `until`, in several steps if that is far ahead.
+/// Returns the message that keeps the clock running until beat `until`. A distant beat is reached with several
+/// successive messages.
 fn wake(state: &StateTx<'_>, organisation: &str, until: u64) -> Option<Wake> {
     let now = clock::beat(state);
     let setup = setup::current(state);

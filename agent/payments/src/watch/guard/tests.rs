@@ -1,4 +1,4 @@
-//! Disputes by example, beat by beat, with a guard and nobody at home.
+//! Example disputes, beat by beat, with a guard and an offline member.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,24 +15,13 @@ use state::account::ChannelTag;
 use state::fold::{Writes, record_key};
 use state::modules::Rules;
 use state::modules::settlement::states::{LEDGER_STATE, channel_id};
-use state::modules::settlement::testing::{Pair, W, alice, bob, each, lock, say};
+use state::modules::settlement::testing::{Pair, W, alice, bob, each, lock, opened, say, signed};
 use state::store::Store;
 use state::testing::Chain;
 use state::wire::settlement::{LedgerState, Params, Part, PaymentChannel, ShownSub, Sub};
 
-/// In beats.
+/// The inclusion delay, in beats.
 const D: u64 = 2;
-
-/// Alice and Bob have 40 each, and 10 each in a payment channel.
-fn channel() -> (Chain, Pair) {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), 50);
-    }
-    let pair = Pair::new(&chain, [alice(), bob()]);
-    assert_eq!(pair.open(&mut chain), Code::Ok);
-    (chain, pair)
-}
 
 fn kept(pair: &Pair, ledger: &LedgerState) -> Watched {
     Watched {
@@ -46,7 +35,7 @@ fn look(chain: &Chain, watched: &Watched) -> Duties {
     chain.read(|state| duties(watched, state, clock::beat(state), D))
 }
 
-/// Does what is due. Returns how the channel answers.
+/// Submits the due messages and returns their result codes.
 fn defend(chain: &mut Chain, watched: &Watched) -> Vec<Code> {
     let due = look(chain, watched).due;
     due.into_iter().map(|kind| say(chain, kind)).collect()
@@ -57,8 +46,8 @@ fn balances(chain: &Chain) -> [u64; 2] {
 }
 
 #[test]
-fn an_old_state_is_answered_once_and_the_money_paid_out_while_the_member_is_away() {
-    let (mut chain, pair) = channel();
+fn guard_refutes_once_and_concludes_for_offline_member() {
+    let (mut chain, pair) = opened();
     let watched = kept(&pair, &pair.state(10, 5, 15));
     assert_eq!(look(&chain, &watched), Duties::default(), "nothing happens");
     chain.wait_until(20);
@@ -67,7 +56,11 @@ fn an_old_state_is_answered_once_and_the_money_paid_out_while_the_member_is_away
     assert_eq!(closed, Code::Ok);
     chain.wait_until(20 + W);
     assert_eq!(defend(&mut chain, &watched), [Code::Ok], "at the last beat");
-    assert_eq!(defend(&mut chain, &watched), [], "it stands");
+    assert_eq!(
+        defend(&mut chain, &watched),
+        [],
+        "the newest state is already registered"
+    );
     assert_eq!(look(&chain, &watched).look_at, Some(20 + W + 1));
     chain.wait_until(20 + W + 1);
     assert_eq!(defend(&mut chain, &watched), [Code::Ok]);
@@ -76,9 +69,9 @@ fn an_old_state_is_answered_once_and_the_money_paid_out_while_the_member_is_away
 }
 
 #[test]
-fn an_old_sub_state_is_answered_also_where_none_was_shown_at_all() {
+fn old_or_missing_sub_state_is_refuted() {
     for is_shown in [true, false] {
-        let (mut chain, pair) = channel();
+        let (mut chain, pair) = opened();
         let sub = Sub {
             nonce: Bytes::from_static(b"1"),
             first: each(5, 5),
@@ -109,8 +102,8 @@ fn an_old_sub_state_is_answered_also_where_none_was_shown_at_all() {
 }
 
 #[test]
-fn a_preimage_is_revealed_at_the_last_moment_and_not_before() {
-    let (mut chain, pair) = channel();
+fn preimage_is_revealed_only_at_last_beat() {
+    let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
     let watched = Watched {
@@ -129,7 +122,7 @@ fn a_preimage_is_revealed_at_the_last_moment_and_not_before() {
     chain.wait_until(last);
     assert_eq!(defend(&mut chain, &watched), [Code::Ok]);
     assert_eq!(defend(&mut chain, &watched), []);
-    // Without the preimage there is nothing to look at, and the clock still has to go on.
+    // Without the preimage no check is scheduled, but the clock must keep running.
     let without = Watched {
         preimages: Vec::new(),
         ..watched
@@ -139,8 +132,8 @@ fn a_preimage_is_revealed_at_the_last_moment_and_not_before() {
 }
 
 #[test]
-fn a_lock_counts_also_in_a_state_that_only_the_partner_has_shown() {
-    let (mut chain, pair) = channel();
+fn lock_in_partners_registered_state_is_defended() {
+    let (mut chain, pair) = opened();
     let watched = Watched {
         preimages: vec![Bytes::copy_from_slice(&[7; 32])],
         ..kept(&pair, &pair.state(1, 10, 10))
@@ -161,8 +154,8 @@ fn a_lock_counts_also_in_a_state_that_only_the_partner_has_shown() {
 }
 
 #[test]
-fn what_is_left_after_the_payment_is_concluded_when_it_is_decided() {
-    let (mut chain, pair) = channel();
+fn remaining_lock_is_concluded_once_decided() {
+    let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
     let watched = kept(&pair, &ledger);
@@ -177,12 +170,8 @@ fn what_is_left_after_the_payment_is_concluded_when_it_is_decided() {
 }
 
 #[test]
-fn a_signed_open_needs_the_clock_until_it_stands_or_is_too_late() {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), 50);
-    }
-    let pair = Pair::new(&chain, [alice(), bob()]);
+fn signed_open_needs_clock_until_opened_or_expired() {
+    let (mut chain, pair) = signed();
     let watched = Watched {
         params: Some(pair.params.clone()),
         ..Watched::default()
@@ -204,14 +193,14 @@ fn a_signed_open_needs_the_clock_until_it_stands_or_is_too_late() {
 }
 
 #[test]
-fn the_clock_is_kept_going_for_the_last_lock_with_few_messages() {
+fn clock_runs_until_last_lock_with_few_messages() {
     let mut chain = Chain::new(Rules::default());
     let farthest = chain.read(|state| beats(&setup::current(state), clock::wake_max(RulesVersion::NEWEST)));
     let wanted = |chain: &Chain, until| {
         let wake = chain.read(|state| wake(state, "north", until));
         wake.map(|wake| wake.until_beat)
     };
-    assert_eq!(wanted(&chain, 0), None, "it is over");
+    assert_eq!(wanted(&chain, 0), None, "the deadline has passed");
     assert_eq!(wanted(&chain, 100), Some(100));
     assert_eq!(wanted(&chain, 2 * farthest), Some(farthest));
     let message = ClockMessage {
@@ -224,16 +213,16 @@ fn the_clock_is_kept_going_for_the_last_lock_with_few_messages() {
 }
 
 #[test]
-fn a_guard_closes_nothing() {
-    let (chain, pair) = channel();
+fn guard_never_initiates_a_close() {
+    let (chain, pair) = opened();
     let mut last = pair.state(5, 12, 8);
     last.r#final = true;
     assert_eq!(look(&chain, &kept(&pair, &last)).due, []);
 }
 
-/// Store, states and agenda as they are in an agent; only the channel is not there.
+/// Uses the real store, states and agenda, but no ordering channel.
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_payment_channels_are_looked_at_once_and_cost_a_quiet_block_nothing() {
+async fn idle_channels_are_checked_once_not_per_block() {
     const COUNT: usize = 10_000;
     let store = Store::on(InMemoryBackend::new(), Path::new("guard")).unwrap();
     let tag = ChannelTag([7; 32]);
@@ -273,25 +262,25 @@ async fn ten_thousand_payment_channels_are_looked_at_once_and_cost_a_quiet_block
     watcher
         .families()
         .into_iter()
-        .for_each(|family| agenda.look_now(family));
+        .for_each(|family| agenda.check_now(family));
     let mut kept = Vec::new();
     for family in agenda.due(0) {
         let record = watcher.watched(&family).unwrap();
         kept.push((family, record));
     }
     let (none, fault) = (Writes::new(), RefCell::default());
-    let looked = judge(kept, &StateTx::new(&state, &none, &fault, ""));
+    let looked = compute_duties(kept, &StateTx::new(&state, &none, &fault, ""));
     assert_eq!(looked.len(), COUNT);
     for (family, duties) in looked {
         agenda.note(family, &duties);
     }
-    assert_eq!(agenda.due(u64::MAX), [], "nobody is looked at without a reason");
+    assert_eq!(agenda.due(u64::MAX), [], "no idle channel should be scheduled");
 }
 
-/// The kinds of message that a guard may send at all.
+/// Covers every kind of message that a guard can send.
 #[test]
-fn each_message_has_a_key_that_says_what_it_is_for() {
-    let (_, pair) = channel();
+fn submission_key_names_the_message_kind() {
+    let (_, pair) = opened();
     let register = crate::watch::duties::register(&kept(&pair, &pair.state(3, 10, 10)), pair.id());
     let message = SettlementMessage {
         kind: Some(Kind::Register(register)),

@@ -1,7 +1,8 @@
 //! Records that a guard keeps for one account of an organisation.
 //!
-//! Both parts of a payment channel may belong to one organisation. With a common record, a state from one part would look to the
-//! other like proof of a rollback. Earlier versions stored one record for each organisation; an account starts with a copy of it.
+//! Both parties to a payment channel may belong to one organisation. With a shared record, a state from one party would
+//! look to the other party like proof of a rollback. Earlier versions stored one record per organisation, so each
+//! account starts with a copy of that record.
 
 use state::account::Account;
 use state::modules::settlement::states::channel_id;
@@ -18,7 +19,7 @@ use crate::wire::guard::Watched;
 pub(in crate::watch) struct AccountRecords {
     pub(in crate::watch) watcher: Watcher,
     account: Account,
-    /// Has the records that earlier versions stored for the whole organisation.
+    /// Holds the records that earlier versions stored for the whole organisation.
     legacy: Watcher,
     /// The guard's own account, if its organisation is the same. Its records have the same keys as legacy records.
     colleague: Option<Account>,
@@ -27,7 +28,7 @@ pub(in crate::watch) struct AccountRecords {
 impl AccountRecords {
     pub(in crate::watch) fn new(guard: &Watcher, organisation: &str, account: Account) -> Self {
         Self {
-            watcher: guard.of(&format!("{organisation}{SEPARATOR}{account}")),
+            watcher: account_watcher(guard, organisation, account),
             account,
             legacy: guard.of(organisation),
             colleague: guard.account.filter(|_| *guard.owner == *organisation),
@@ -67,11 +68,38 @@ impl AccountRecords {
         Ok(())
     }
 
-    /// Deletes the legacy record if `id` is its payment channel.
+    /// Returns whether the partner no longer needs a legacy record, because it has its own copy or the payment channel
+    /// has ended. The record does not show which parties have used it.
+    async fn is_obsolete(&self, id: &PaymentChannelId, legacy: &Watched) -> bool {
+        let Some(params) = &legacy.params else {
+            return false;
+        };
+        let partner = [&params.leader, &params.follower]
+            .into_iter()
+            .filter_map(|account| Account::from_bytes(account).ok())
+            .find(|account| *account != self.account);
+        if let Some(partner) = partner
+            && account_watcher(&self.legacy, &self.legacy.owner, partner)
+                .kept(id)
+                .await
+                .is_some()
+        {
+            return true;
+        }
+        match &self.legacy.confirmer {
+            Some(confirmer) => confirmer.sees_end(params).await,
+            None => false,
+        }
+    }
+
+    /// Deletes the legacy record if `id` is its payment channel and the record is obsolete.
     pub(in crate::watch) async fn delete_legacy(&self, id: &PaymentChannelId) -> Result<(), StoreError> {
-        let Some((key, _)) = self.legacy_record(id).filter(|(key, _)| key.channel == *id) else {
+        let Some((key, record)) = self.legacy_record(id).filter(|(key, _)| key.channel == *id) else {
             return Ok(());
         };
+        if !self.is_obsolete(id, &record).await {
+            return Ok(());
+        }
         let shared = &self.legacy.shared;
         let mut entry = shared.slots.enter(&key).await;
         shared.keep(&key, None, Some(id)).await?;
@@ -99,6 +127,10 @@ impl AccountRecords {
         }
         own
     }
+}
+
+fn account_watcher(guard: &Watcher, organisation: &str, account: Account) -> Watcher {
+    guard.of(&format!("{organisation}{SEPARATOR}{account}"))
 }
 
 fn has_part(watched: &Watched, account: Account) -> bool {

@@ -1,11 +1,10 @@
-//! A watcher confirms a state to its client only if it can defend it.
+//! A watcher confirms a state to its client only if the watcher can defend that state.
 
 use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::watch::duties::has_ended;
-use crate::watch::guard::delay;
+use crate::watch::duties::{delay, has_ended};
 use state::fold::StateTx;
 use state::modules::clock;
 use state::modules::settlement::payment_channel;
@@ -18,13 +17,17 @@ use state::wire::settlement::Params;
 /// How long a confirmation waits for the gate, which needs one block after a start.
 const GATE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long to wait for the replica to reach a payout that a client has already seen.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Why a state or preimage is not confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Undefended {
-    #[error("the watching agent cannot defend it at the moment: {0}; try again later")]
+    #[error("the watching agent cannot currently defend the payment channel: {0}; try again later")]
     Closed(#[from] Closed),
     #[error(
-        "the payment channel is paid out, or its dispute window has ended or is about to; do not rely on this state"
+        "the payment channel has been paid out, or its dispute window has ended or is about to end; do not \
+         rely on this state"
     )]
     Ended,
     #[error(transparent)]
@@ -37,7 +40,7 @@ pub(super) struct Confirmer {
 }
 
 impl Confirmer {
-    /// Whether the agent would see a dispute in time, and could still register a state.
+    /// Checks that the agent would detect a dispute in time and could still register a state.
     pub(super) async fn confirm_state(&self, params: &Params) -> Result<(), Undefended> {
         self.pass_gate(params.window).await?;
         let id = channel_id(params);
@@ -51,13 +54,26 @@ impl Confirmer {
         Ok(())
     }
 
-    /// Preimages decide locks after the dispute window too, so only the gate matters for them.
+    /// Whether the payment channel has ended. Waits briefly for further blocks if it has not.
+    pub(super) async fn sees_end(&self, params: &Params) -> bool {
+        let (id, mut position) = (channel_id(params), self.replica.position());
+        let ended = async {
+            while !self.replica.read(|state| has_ended(state, &id, params)).ok()? {
+                position.changed().await.ok()?;
+            }
+            Some(())
+        };
+        matches!(timeout(END_TIMEOUT, ended).await, Ok(Some(())))
+    }
+
+    /// Checks only the gate. This is sufficient for preimages, because they can still decide locks after the dispute
+    /// window.
     pub(super) async fn pass_gate(&self, window: u64) -> Result<(), Undefended> {
         Ok(pass_gate(&self.gate, window).await?)
     }
 }
 
-/// Passes the gate for a dispute window, and waits briefly if it is closed.
+/// Checks the gate for a dispute window, waiting briefly if it is closed.
 pub(crate) async fn pass_gate(gate: &Gate, window: u64) -> Result<(), Closed> {
     if timeout(GATE_TIMEOUT, gate.opened_within(window)).await.is_err() {
         gate.check_within(window)?;
@@ -65,9 +81,9 @@ pub(crate) async fn pass_gate(gate: &Gate, window: u64) -> Result<(), Closed> {
     Ok(())
 }
 
-/// The beats until a dispute window ends at `end`. None if they are too few for a message.
+/// Returns the number of beats until the dispute window ends at `end`, or `None` if too few remain to submit a message.
 pub(crate) fn beats_left(state: &StateTx<'_>, window: u64, end: u64) -> Option<u64> {
-    // A message needs up to D. Windows are at least four times as long, except in tests.
+    // A message needs up to D beats (`delay`). Windows are at least four times as long, except in tests.
     let needed = delay(state).min(window / 4);
     end.checked_sub(clock::beat(state)).filter(|left| *left >= needed)
 }

@@ -17,19 +17,20 @@ use crate::wire::guard::{Answer, Refusal, Request, Watched};
 use state::account::Account;
 use state::modules::settlement::states::{channel_id, sub_id};
 
-/// Requests of a connection that run at the same time, so they share syncs of the disk.
-const TOGETHER_MAX: usize = 64;
-/// Most payment channels of each organisation, so that none takes the room of another one.
-const GUARDED_MAX: usize = if cfg!(test) { 3 } else { 100_000 };
-/// How long a client that is refused keeps its connection.
+/// Maximum number of concurrent requests per connection. Concurrent requests share disk syncs.
+const MAX_BATCH_SIZE: usize = 64;
+/// Maximum number of payment channels per organisation, so that no organisation can crowd out another.
+const GUARDED_MAX: usize = 100_000;
+/// How long a refused client's connection stays open.
 const REFUSAL_TIME: Duration = Duration::from_mins(1);
 
-/// An agent that is guarded.
+/// An agent that this agent guards.
 #[derive(Clone)]
 struct Client {
     guard: Watcher,
-    /// None: it speaks for all of its organisation.
+    /// `None` if the client acts for its whole organisation.
     account: Option<AccountRecords>,
+    guarded_max: usize,
 }
 
 impl Client {
@@ -39,7 +40,7 @@ impl Client {
             .is_none_or(|account| account.is_party_to(watched))
     }
 
-    /// Prepares the record that a request is about.
+    /// Adopts the legacy record, if any, of the payment channel that a request refers to.
     async fn adopt(&self, kind: &Kind) -> Result<(), WatchError> {
         let Some(account) = &self.account else {
             return Ok(());
@@ -70,17 +71,32 @@ impl Client {
     }
 }
 
-/// Watches for `owner`, the MSP id of the client's organisation, until the connection closes. The caller has to
+/// Watches for `owner`, the MSP ID of the client's organisation, until the connection closes. The caller must
 /// authenticate the client and check that it may use this guard.
 pub async fn serve<S>(stream: S, owner: &str, guard: &Watcher) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
-    let guard = guard.of(owner);
-    serve_client(stream, Client { guard, account: None }).await
+    serve_with_limit(stream, guard.of(owner), GUARDED_MAX).await
 }
 
-/// The same for one account of the organisation, with records that its other accounts cannot read, change or delete.
+pub(super) async fn serve_with_limit<S>(stream: S, guard: Watcher, guarded_max: usize) -> io::Result<()>
+where
+    S: AsyncRead + AsyncWrite,
+{
+    serve_client(
+        stream,
+        Client {
+            guard,
+            account: None,
+            guarded_max,
+        },
+    )
+    .await
+}
+
+/// Like `serve`, for one account of the organisation. The organisation's other accounts cannot read, change or delete
+/// its records.
 pub async fn serve_account<S>(stream: S, owner: &str, account: Account, guard: &Watcher) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
@@ -89,6 +105,7 @@ where
     let client = Client {
         guard: records.watcher.clone(),
         account: Some(records),
+        guarded_max: GUARDED_MAX,
     };
     serve_client(stream, client).await
 }
@@ -102,11 +119,11 @@ where
         let client = client.clone();
         async move { io::Result::Ok(answer(&client, frame?.freeze()).await) }
     });
-    answered.buffered(TOGETHER_MAX).forward(answers).await
+    answered.buffered(MAX_BATCH_SIZE).forward(answers).await
 }
 
-/// Answers each request with the reason for which this agent does not guard for the client. Ends after a while, since the reason may
-/// have gone by then.
+/// Responds to each request with the reason why this agent does not act as a guard for the client. Closes the
+/// connection after a timeout, because the reason may no longer apply by then.
 pub async fn refuse<S>(stream: S, reason: &str) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
@@ -126,7 +143,7 @@ async fn answer(client: &Client, request: Bytes) -> Bytes {
             parent,
         }) => take(client, kind, parent).await,
         _ => Err(Refusal::failed(
-            "the guard does not know such a request; install a newer version of its agent",
+            "the guard does not support this request; upgrade the guard's agent",
         )),
     };
     let answer = match done {
@@ -140,7 +157,7 @@ async fn answer(client: &Client, request: Bytes) -> Bytes {
     if encoded.len() <= FRAME_BYTES_MAX {
         return encoded.into();
     }
-    let text = "what the guard keeps of this payment channel has more than 4 MiB, and cannot be sent";
+    let text = "cannot send the guard's record of this payment channel: it exceeds 4 MiB";
     refused(Refusal::failed(text)).encode_to_vec().into()
 }
 
@@ -156,10 +173,10 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
     client.adopt(&kind).await?;
     match kind {
         Kind::Start(watched) | Kind::Add(watched) if !client.is_party_to(&watched) => {
-            let text = "the guard takes payment channels of an agent's own account only";
+            let text = "the guard accepts only payment channels of the requesting agent's own account";
             return Err(Refusal::failed(text));
         }
-        Kind::Start(watched) => start(guard, watched, parent).await?,
+        Kind::Start(watched) => start(client, watched, parent).await?,
         Kind::Add(watched) => add(guard, watched).await?,
         Kind::Stop(id) => client.stop(id).await?,
         Kind::Read(id) => return Ok(guard.kept(&id).await),
@@ -168,7 +185,8 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
     Ok(None)
 }
 
-async fn start(guard: &Watcher, mut watched: Watched, parent: Bytes) -> Result<(), Refusal> {
+async fn start(client: &Client, mut watched: Watched, parent: Bytes) -> Result<(), Refusal> {
+    let (guard, max) = (&client.guard, client.guarded_max);
     let (sub, state) = match watched.subs.pop() {
         Some(shown) => (shown.sub, shown.state),
         None => (None, watched.ledger),
@@ -178,15 +196,16 @@ async fn start(guard: &Watcher, mut watched: Watched, parent: Bytes) -> Result<(
         sub,
         state,
     };
-    // An agent names all that it has after each start, and goes on with those that are here.
+    // An agent starts watching all its payment channels again after each restart, so existing channels are exempt from
+    // the limit.
     let is_here = guard.kept(&channel_id(&first.params)).await.is_some();
-    if !is_here && guard.count() >= GUARDED_MAX {
+    if !is_here && guard.count() >= max {
         let text = format!(
-            "the guard has {GUARDED_MAX} payment channels of this organisation, and takes no more; name another one"
+            "the guard has reached its limit of {max} payment channels for this organisation; configure another guard"
         );
         return Err(Refusal::failed(text));
     }
-    // The client has handles of its own.
+    // The handles are dropped, because the client creates its own.
     if parent.is_empty() {
         guard.start_watching_ledger_channel(Ct::new(), first).await?;
     } else {

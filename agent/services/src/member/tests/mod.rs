@@ -1,5 +1,5 @@
-//! Two whole agents pay each other, and the power of one of them goes in the middle of a write. `routes` has three, and `restored`
-//! one that has only a backup.
+//! Two complete agents pay each other, and one loses power in the middle of a write. `routes` has three agents, and
+//! `restored` has one with only a backup.
 
 mod restored;
 mod routes;
@@ -19,34 +19,34 @@ use state::modules::settlement::payment_channel;
 use state::modules::settlement::testing::{alice, bob};
 use state::testing::{Chain, EURO, MATERIAL, client};
 
-/// Each has an amount of its own, a power of two, so that the balances tell which of them count.
+/// Each payment has a distinct power of two as its amount, so the balances show which payments were applied.
 const PAYMENTS: usize = 10;
-/// What each puts in: all that it has, and more than it pays.
+/// Each party's deposit: its whole balance, and more than it pays.
 const DEPOSIT: u64 = 2000;
 const CUTS_MAX: u64 = 25;
-/// Stories that are played side by side.
-const TOGETHER_MAX: usize = 8;
+/// Maximum number of scenarios that run concurrently.
+const CONCURRENT_MAX: usize = 8;
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 struct Agent {
     settings: MemberSettings,
     orderer: SocketAddr,
-    /// With its own records. The copy of the state is made again at each start.
+    /// Holds the agent's own records. The state is rebuilt at each start.
     disk: Disk,
-    life: TaskGroup,
+    tasks: TaskGroup,
     replica: Replica,
     payments: Payments,
 }
 
 impl Agent {
     async fn start(settings: MemberSettings, orderer: SocketAddr, disk: Disk) -> Self {
-        let (life, client, own) = (TaskGroup::default(), client(&[orderer]), crash::open(&disk));
+        let (tasks, client, own) = (TaskGroup::default(), client(&[orderer]), crash::open(&disk));
         let (state, rules) = (crash::open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &life).unwrap();
-        let submitter = Submitter::start(client, replica.clone(), own.clone(), life.clone()).unwrap();
+        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &tasks).unwrap();
+        let submitter = Submitter::start(client, replica.clone(), own.clone(), tasks.clone()).unwrap();
         let started = start_payments(
-            &life,
+            &tasks,
             &settings,
             "bank",
             (&replica, &submitter, own),
@@ -58,12 +58,12 @@ impl Agent {
             settings,
             orderer,
             disk,
-            life,
+            tasks,
             replica,
         }
     }
 
-    /// Starts again, if its power has gone, with what its disk still has.
+    /// Restarts the agent from its disk's surviving contents, if it has lost power.
     async fn recover(&mut self, seed: u64) {
         if self.disk.is_off() {
             self.restart(seed).await;
@@ -71,12 +71,12 @@ impl Agent {
     }
 
     async fn restart(&mut self, seed: u64) {
-        self.life.end().await;
+        self.tasks.end().await;
         let disk = self.disk.survivor(seed);
         *self = Self::start(self.settings.clone(), self.orderer, disk).await;
     }
 
-    /// Whether it sees that all money of a payment channel is paid out.
+    /// Returns whether the agent sees the payment channel as fully paid out.
     fn sees_end(&self, id: &[u8]) -> bool {
         let events = self.replica.events_about(id, 0, 1).unwrap();
         let read = self.replica.read(|state| payment_channel(state, id)).unwrap();
@@ -119,7 +119,16 @@ async fn agents(orderer: SocketAddr) -> [Agent; 2] {
     [Agent::start(alice, orderer, Disk::default()).await, bob]
 }
 
-/// Once both know of their money.
+/// An orderer of a channel on which Alice and Bob have [`DEPOSIT`] each.
+async fn funded_orderer() -> (Arc<FakeOrderer>, SocketAddr) {
+    let mut chain = Chain::new(Rules::default());
+    for key in [alice(), bob()] {
+        chain.issue(key.account(), DEPOSIT);
+    }
+    FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await
+}
+
+/// Opens a payment channel once both agents see their funds.
 async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
     for agent in [alice, bob] {
         while agent.balance(&agent.settings.key) < DEPOSIT {
@@ -141,15 +150,10 @@ async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
     }
 }
 
-/// Alice has money for one of the two.
+/// Alice can fund only one of the two payment channels.
 #[tokio::test]
-async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sides() {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), DEPOSIT);
-    }
-    let blocks = chain.sealed();
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+async fn rejected_payment_channel_is_removed_on_both_sides() {
+    let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let [alice, bob] = &agents;
     let opening = |own, window| Opening {
@@ -169,7 +173,7 @@ async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sid
             refusal => break refusal.to_string(),
         }
     };
-    assert!(refusal.contains("and the channel allows"), "{refusal}");
+    assert!(refusal.contains("but the channel allows"), "{refusal}");
     let [open, refused] = [(); 2].map(|()| alice.payments.open(opening(DEPOSIT, Duration::from_secs(10))));
     let outcomes: [_; 2] = timeout(TIMEOUT, async { tokio::join!(open, refused) })
         .await
@@ -186,35 +190,30 @@ async fn a_payment_channel_that_the_ordering_channel_refuses_is_gone_on_both_sid
         }
     }
     for agent in [alice, bob] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }
 
-/// The copy of the state is empty after a start from a backup, and says of no payment channel that it is open.
+/// After a start from a backup the state is empty, and so lists no payment channel as open.
 #[tokio::test]
-async fn a_payment_channel_counts_as_closed_when_that_stands_in_a_block() {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), DEPOSIT);
-    }
-    let blocks = chain.sealed();
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+async fn payment_channel_is_closed_only_once_in_a_block() {
+    let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;
     let [before, partner] = agents;
-    before.life.end().await;
+    before.tasks.end().await;
     let agent = Agent::start(before.settings, address, before.disk.survivor(0)).await;
     let closed = timeout(TIMEOUT, agent.payments.close(&id)).await;
-    closed.expect("it comes to an end").unwrap();
+    closed.expect("completes in time").unwrap();
     let channel = agent.replica.read(|state| payment_channel(state, &id));
     let channel = channel.unwrap().expect("its window is open");
     assert!(channel.dispute.is_some());
     for agent in [agent, partner] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }
 
-/// Whether a payment is reported as made before the power of one of the two goes.
+/// Returns whether a payment is reported as complete before either agent loses power.
 async fn pay(agents: &[Agent; 2], id: &Bytes, number: usize) -> bool {
     let payer = &agents[number % 2].payments;
     let power_goes = async {
@@ -228,14 +227,10 @@ async fn pay(agents: &[Agent; 2], id: &Bytes, number: usize) -> bool {
     }
 }
 
-/// The whole story; `cut`: whose disk is cut off, and after how many steps. Returns the steps of both disks.
+/// Runs the whole scenario. `cut` selects the disk that loses power, and after how many steps. Returns the step counts
+/// of both disks.
 async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), DEPOSIT);
-    }
-    let blocks = chain.sealed();
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+    let (_orderer, address) = funded_orderer().await;
     let mut agents = agents(address).await;
     let id = open_between(&agents).await;
     let begin = agents.each_ref().map(|agent| agent.disk.steps());
@@ -251,7 +246,7 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
     }
     let steps = [0, 1].map(|who| agents[who].disk.steps().saturating_sub(begin[who]));
     while !agents.iter().all(|agent| agent.sees_end(&id)) {
-        // It may have been asked for before a cut, and be under way.
+        // The close may have been requested before a power cut, and still be in flight.
         let finished = timeout(Duration::from_millis(500), agents[0].payments.finish(&id));
         drop(finished.await);
         for agent in &mut agents {
@@ -261,16 +256,16 @@ async fn play(cut: Option<(usize, u64)>) -> [u64; 2] {
     }
     check(agents[0].balance(&alice()), agents[0].balance(&bob()), made);
     for agent in &agents {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
     steps
 }
 
-/// Alice has made the payments with even numbers, and Bob those with odd ones.
+/// Alice made the even-numbered payments, and Bob the odd-numbered ones.
 fn check(alice: u64, bob: u64, made: [bool; PAYMENTS]) {
     assert_eq!(alice + bob, 2 * DEPOSIT);
     let of_alice: u64 = (0..PAYMENTS).step_by(2).map(|number| 1_u64 << number).sum();
-    // Those of Bob that count, and those of Alice that do not.
+    // Bob's payments that were applied, plus Alice's that were not.
     let sum = alice + of_alice - DEPOSIT;
     assert!(sum < (1 << PAYMENTS), "more than all payments");
     for (number, is_made) in made.into_iter().enumerate() {
@@ -281,13 +276,13 @@ fn check(alice: u64, bob: u64, made: [bool; PAYMENTS]) {
 }
 
 #[tokio::test]
-async fn a_payment_that_was_reported_counts_once_whichever_write_is_cut_off() {
-    let steps = timeout(TIMEOUT, play(None)).await.expect("it comes to an end");
+async fn reported_payment_applies_once_after_any_power_cut() {
+    let steps = timeout(TIMEOUT, play(None)).await.expect("completes in time");
     let all = [0, 1].map(|who| cuts(steps[who], CUTS_MAX).map(move |cut| (who, cut)));
     let stories = all.into_iter().flatten().map(|cut| async move {
         let played = timeout(TIMEOUT, play(Some(cut))).await;
         assert!(played.is_ok(), "{cut:?}: it does not come to an end");
     });
-    let stories = stream::iter(stories).buffer_unordered(TOGETHER_MAX);
+    let stories = stream::iter(stories).buffer_unordered(CONCURRENT_MAX);
     stories.collect::<Vec<()>>().await;
 }

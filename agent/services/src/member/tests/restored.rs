@@ -1,4 +1,4 @@
-//! An agent that has lost its disk closes its payment channels with the newest states, which others have.
+//! An agent that has lost its disk closes its payment channels with the latest states, which it obtains from others.
 
 use prost::Message as _;
 
@@ -6,7 +6,7 @@ use super::*;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{AdjudicatorEvent, LedgerState};
 
-/// Version of the first state that was shown to close a payment channel, once there is one.
+/// Waits for a payment channel's close, and returns the version of the first registered state.
 async fn first_shown(agent: &Agent, id: &Bytes) -> u64 {
     let find = || {
         let events = agent.replica.events_about(id, 0, usize::MAX).unwrap().into_iter();
@@ -25,18 +25,10 @@ async fn first_shown(agent: &Agent, id: &Bytes) -> u64 {
     timeout(TIMEOUT, looking).await.expect("it is closed")
 }
 
-fn blocks() -> Vec<SealedBlock> {
-    let mut chain = Chain::new(Rules::default());
-    for key in [alice(), bob()] {
-        chain.issue(key.account(), DEPOSIT);
-    }
-    chain.sealed()
-}
-
-/// Alice has paid him since. She is off when he is back, so nobody would answer an older state.
+/// Alice has paid Bob since his backup. She is offline when he restarts, so nobody would refute an older state.
 #[tokio::test]
-async fn a_restored_member_shows_no_state_before_its_partner_has_shown_the_newest() {
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks()).await;
+async fn restored_member_waits_for_partners_latest_state() {
+    let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;
     let [alice, bob] = agents;
@@ -46,7 +38,7 @@ async fn a_restored_member_shows_no_state_before_its_partner_has_shown_the_newes
     let newest = bob.payments.newest(&id).unwrap().expect("a state");
     let newest = LedgerState::decode(newest.body).unwrap();
     for agent in [&alice, &bob] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 
     mark_restored(&crash::open(&backup)).await.unwrap();
@@ -57,22 +49,22 @@ async fn a_restored_member_shows_no_state_before_its_partner_has_shown_the_newes
     let alice = Agent::start(alice.settings, address, alice.disk.survivor(0)).await;
     assert_eq!(first_shown(&bob, &id).await, newest.version);
     for agent in [alice, bob] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }
 
-/// As after a backup that is older than the payment channel, or without any.
+/// Happens after restoring a backup that predates the payment channel, or with no backup at all.
 #[tokio::test]
-async fn a_payment_channel_without_a_record_is_closed_with_the_newest_state_of_the_partner() {
-    let (_orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks()).await;
+async fn unrecorded_channel_closes_with_partners_latest_state() {
+    let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let id = open_between(&agents).await;
     let [alice, bob] = agents;
     alice.payments.pay(&id, EURO, 1, Bytes::new()).await.unwrap();
-    bob.life.end().await;
+    bob.tasks.end().await;
     let bob = Agent::start(bob.settings, address, Disk::default()).await;
     assert_eq!(first_shown(&bob, &id).await, 1);
     for agent in [alice, bob] {
-        agent.life.end().await;
+        agent.tasks.end().await;
     }
 }

@@ -1,12 +1,12 @@
-//! What a supplier claims for a session, what others ask it to show, and what it shows.
+//! Claims, challenges and proofs of a session.
 
 use bytes::Bytes;
 use smst::Root;
 
 use super::settling::{settle, settle_due};
 use super::{
-    CHALLENGE, CLAIM, ClaimedTree, NAME, PROOF, leaf, said, said_extended, sample, sampling, session, stakes,
-    tell, terms,
+    CHALLENGE, CLAIM, ClaimedTree, NAME, PROOF, decode_signed, decode_signed_extended, emit_event, leaf,
+    sample, sampling, session, stakes, terms,
 };
 use crate::account::{self, Account, ChannelTag, Purpose};
 use crate::fold::{BlockCtx, Code, StateTx, key};
@@ -17,17 +17,19 @@ use crate::wire::relay::{
     SessionHeader, SessionTerms, Signed,
 };
 
-/// How many leaves a challenge asks for. A claim half as high again as the truth passes in 4 % of cases.
+/// Number of leaves per challenge. A claim that is inflated by 50 % passes in 4 % of cases.
 pub const NUMBERS: usize = 8;
-/// Longest value of a leaf. A supplier does not serve what would need more, since it could not show it.
+/// Maximum size of a leaf value. A supplier refuses requests that would need more, since it could not prove them.
 pub const LEAF_BYTES_MAX: usize = 2 * 1024;
 pub const PROOF_BYTES_MAX: usize = 64 * 1024;
-/// Most challenges to a claim.
+/// Maximum number of challenges per claim.
 const CHALLENGES_MAX: usize = 4;
-/// A claim's bond is at most so many times what it claims. Otherwise sessions of one request each would block a supplier's stake.
+/// A claim's bond is at most this multiple of the claimed sum. Otherwise single-request sessions could lock a
+/// supplier's stake.
 const BOND_FACTOR: u64 = 10;
 
-/// The part of the service's bond that applies to a claim of this sum. [`SessionTerms::bond`] is the whole bond.
+/// Returns the part of the service's bond that applies to a claim of `sum`. [`SessionTerms::bond`] returns the whole
+/// bond.
 pub fn bond(header: &SessionHeader, sum: u64, rules: RulesVersion) -> u64 {
     match rules {
         RulesVersion::V1 => header.bond,
@@ -35,10 +37,10 @@ pub fn bond(header: &SessionHeader, sum: u64, rules: RulesVersion) -> u64 {
     }
 }
 
-/// What is reserved for a claim.
+/// Returns the bond that is reserved for a claim.
 pub(super) fn reserved(header: &SessionHeader, claimed: &Claimed) -> u64 {
     if claimed.bond == 0 {
-        header.bond // by the rules of version 1
+        header.bond // rules version 1
     } else {
         claimed.bond
     }
@@ -48,20 +50,21 @@ pub(super) fn claim_key(session: &[u8], supplier: Account) -> Vec<u8> {
     key(&[b"claim/", session, &supplier.0])
 }
 
-/// What a supplier has claimed for a session, until that is settled.
+/// Returns a supplier's unsettled claim for a session.
 pub fn claimed(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Claimed> {
     state.read_of(NAME, &claim_key(session, supplier))
 }
 
-/// Random leaf numbers to challenge a claim with. None if there is no claim, or it is challenged already. For agents: the fold must
-/// not call it.
+/// Returns random leaf numbers for a challenge, or `None` if there is no claim or it is already challenged. For agents
+/// only: the fold must not call this.
 pub fn random_challenge(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Vec<u64>> {
     let claimed = claimed(state, session, supplier).filter(|claimed| claimed.challenges.is_empty())?;
     let count = Root::from_bytes(&claimed.root)?.count();
     (count > 0).then(|| (0..NUMBERS).map(|_| rand::random_range(0..count)).collect())
 }
 
-/// A random path for a challenge in a session with these terms: empty unless it is sampled. For agents: the fold must not call it.
+/// Returns a random challenge path, which is empty unless the session is sampled. For agents only: the fold must not
+/// call this.
 pub fn random_path(terms: &SessionTerms) -> Bytes {
     if terms.is_sampled() {
         Bytes::copy_from_slice(&rand::random::<smst::Path>())
@@ -71,7 +74,8 @@ pub fn random_path(terms: &SessionTerms) -> Bytes {
 }
 
 pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
-    let (supplier, claim) = said_extended::<Claim, SampledClaim>(&signed.account, &signed.body, block.rules)?;
+    let (supplier, claim) =
+        decode_signed_extended::<Claim, SampledClaim>(&signed.account, &signed.body, block.rules)?;
     let root = Root::from_bytes(&claim.root).ok_or(Code::Bad)?;
     let header = session(state, &claim.session).ok_or(Code::Unknown)?;
     if !header.suppliers.contains(&signed.account) {
@@ -94,13 +98,13 @@ pub(super) fn claim(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
         bond: if block.rules == RulesVersion::V1 { 0 } else { bond },
     };
     state.write(&claim_key(&header.id, supplier), &claimed);
-    tell(state, &header.id, Some(supplier), Kind::Claimed(claimed));
+    emit_event(state, &header.id, Some(supplier), Kind::Claimed(claimed));
     check_signature(signed, CLAIM, block)
 }
 
 pub(super) fn challenge(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) -> Result<(), Code> {
     let (_, challenge) =
-        said_extended::<Challenge, SampledChallenge>(&signed.account, &signed.body, block.rules)?;
+        decode_signed_extended::<Challenge, SampledChallenge>(&signed.account, &signed.body, block.rules)?;
     let supplier = Account::from_bytes(&challenge.supplier).map_err(|_| Code::Bad)?;
     if challenge.numbers.len() != NUMBERS {
         return Err(Code::Bad);
@@ -127,7 +131,7 @@ pub(super) fn challenge(state: &mut StateTx<'_>, signed: &Signed, block: &BlockC
     };
     claimed.challenges.push(challenged.clone());
     state.write(&claim_key(&header.id, supplier), &claimed);
-    tell(state, &header.id, Some(supplier), Kind::Challenged(challenged));
+    emit_event(state, &header.id, Some(supplier), Kind::Challenged(challenged));
     check_signature(signed, CHALLENGE, block)
 }
 
@@ -168,7 +172,7 @@ pub(super) fn prove(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'
     challenged.is_answered = true;
     let answered = Kind::Answered(challenged.clone());
     state.write(&claim_key(&header.id, supplier), &claimed);
-    tell(state, &header.id, Some(supplier), answered);
+    emit_event(state, &header.id, Some(supplier), answered);
     settle_due(state, &header, block)
 }
 
@@ -176,7 +180,7 @@ fn read_proof(signed: &Signed, rules: RulesVersion) -> Result<(Account, Proof), 
     if signed.body.len() > PROOF_BYTES_MAX {
         return Err(Code::Bad);
     }
-    let (supplier, proof): (Account, Proof) = said(&signed.account, &signed.body, rules)?;
+    let (supplier, proof): (Account, Proof) = decode_signed(&signed.account, &signed.body, rules)?;
     let is_short = |leaf: &LeafProof| leaf.value.len() <= LEAF_BYTES_MAX;
     let leaves_max = NUMBERS + usize::from(rules >= RulesVersion::V3);
     let is_well_formed =
@@ -184,7 +188,7 @@ fn read_proof(signed: &Signed, rules: RulesVersion) -> Result<(Account, Proof), 
     is_well_formed.then_some((supplier, proof)).ok_or(Code::Bad)
 }
 
-/// The signatures that the leaves of a proof will be asked for. None if it answers nothing.
+/// Returns the signatures needed to verify the leaves of a proof, or `None` if the proof answers no challenge.
 pub(super) fn leaf_signatures(
     state: &StateTx<'_>,
     signed: &Signed,
@@ -204,7 +208,7 @@ pub(super) fn leaf_signatures(
         .collect()
 }
 
-/// Both ends belong to a window.
+/// Checks that `beat` is within the window, including both ends.
 fn check_window(beat: u64, first: u64, last: u64) -> Result<(), Code> {
     if beat < first {
         return Err(Code::Early);
@@ -215,7 +219,8 @@ fn check_window(beat: u64, first: u64, last: u64) -> Result<(), Code> {
     Ok(())
 }
 
-/// Commitments, claims and challenges never change: a repetition is `Same`, and a different one is denied.
+/// Returns the code for a second commitment, claim or challenge. These never change, so an identical message gets
+/// `Same` and a different message gets `Denied`.
 pub(super) fn again(is_same: bool) -> Code {
     if is_same { Code::Same } else { Code::Denied }
 }

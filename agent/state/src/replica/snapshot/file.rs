@@ -41,7 +41,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Fails if the file exists.
+    /// Creates the file. Fails if it already exists.
     pub fn create(path: &Path, channel: ChannelTag, scope: Scope) -> Result<Self, SnapshotError> {
         let file = File::create_new(path).map_err(|error| SnapshotError::io(path, error))?;
         let mut writer = Self {
@@ -99,7 +99,7 @@ impl Writer {
     }
 }
 
-/// Reads a snapshot. Its records are unchecked until [`finish`](Self::finish) returns.
+/// Reads a snapshot. Its records are unverified until [`finish`](Self::finish) returns.
 pub(super) struct Reader {
     path: PathBuf,
     file: BufReader<File>,
@@ -119,20 +119,20 @@ impl Reader {
             scope: Scope::State,
         };
         if reader.read(MAGIC.len() as u64)? != MAGIC {
-            return Err(reader.invalid("it does not begin like a snapshot"));
+            return Err(reader.invalid("the snapshot header is missing"));
         }
         reader.scope = match reader.read(2)?[..] {
             [FORMAT, 0] => Scope::State,
             [FORMAT, 1] => Scope::WithHistory,
-            _ => return Err(reader.invalid("its format is unknown to this version of the program")),
+            _ => return Err(reader.invalid("the snapshot format is not supported by this version")),
         };
         if reader.read(32)? != channel.0 {
-            return Err(reader.invalid("it belongs to a channel with another genesis block"));
+            return Err(reader.invalid("the snapshot belongs to a channel with a different genesis block"));
         }
         Ok(reader)
     }
 
-    /// None after the last record.
+    /// Returns `None` after the last record.
     pub(super) fn next_record(&mut self) -> Result<Option<Record>, SnapshotError> {
         let (key_length, value_length) = (self.length()?, self.length()?);
         if key_length == 0 {
@@ -141,18 +141,18 @@ impl Reader {
         Ok(Some((self.read(key_length)?, self.read(value_length)?)))
     }
 
-    /// Checks the hash and the signature. Returns the account that exported it.
+    /// Verifies the hash and the signature. Returns the account that exported the snapshot.
     pub(super) fn finish(mut self) -> Result<Account, SnapshotError> {
         let hash = self.hash.clone().finalize();
         if self.read(32)? != hash[..] {
-            return Err(self.invalid("its checksum is wrong"));
+            return Err(self.invalid("checksum mismatch"));
         }
         let (account, signature) = (self.read(32)?, self.read(64)?);
         let is_signer = |account: &Account| {
             Claim::new(EXPORT, &self.channel, *account, &hash, &signature).is_some_and(|claim| claim.verify())
         };
         let signer = Account::from_bytes(&account).ok().filter(is_signer);
-        signer.ok_or_else(|| self.invalid("its signature is wrong"))
+        signer.ok_or_else(|| self.invalid("the signature is invalid"))
     }
 
     fn length(&mut self) -> Result<u64, SnapshotError> {
@@ -162,12 +162,12 @@ impl Reader {
             .fold(0, |length, byte| length << 8 | u64::from(byte)))
     }
 
-    /// Allocates only what the file really has, whatever `length` claims.
+    /// Allocates only as much as the file contains, regardless of `length`.
     fn read(&mut self, length: u64) -> Result<Vec<u8>, SnapshotError> {
         let mut bytes = Vec::new();
         let read = self.file.by_ref().take(length).read_to_end(&mut bytes);
         if read.map_err(|error| SnapshotError::io(&self.path, error))? as u64 != length {
-            return Err(self.invalid("it is truncated"));
+            return Err(self.invalid("the file is truncated"));
         }
         self.hash.update(&bytes);
         Ok(bytes)

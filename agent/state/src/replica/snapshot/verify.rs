@@ -6,8 +6,8 @@
 //! genesis block ──> config, from the orderers ──> administrators ──sign──> setup ──names──> tickers ──publish──> hash
 //! ```
 //!
-//! Tickers publish the hash at beats only. So the blocks after the snapshot are folded until a beat begins and a majority of the
-//! tickers has published the same hash for it.
+//! Tickers publish the hash only at beats, so the blocks after the snapshot are applied until a beat begins and a
+//! majority of the tickers has published the same hash for it.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -33,13 +33,13 @@ use crate::wire::clock::{ClockMessage, Digest, Ticked, Wake, clock_message};
 use crate::wire::replica::{Event, Tip};
 use crate::wire::setup::{Setup, SignedSetup};
 
-/// After so long without a block, the channel counts as idle.
+/// The channel counts as idle after this long without a block.
 const IDLE: Duration = Duration::from_millis(250);
-/// Blocks that are folded in one write.
+/// Maximum number of blocks applied per write.
 const TOGETHER_MAX: usize = 64;
 
 const WRONG_CONFIG: SnapshotError =
-    SnapshotError::Wrong("its config is not the one that the channel had at its height");
+    SnapshotError::Wrong("its config does not match the channel config at its height");
 
 /// The evidence for a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ struct Tally {
 }
 
 impl Import {
-    /// [`verify`](Self::verify) with the orderers of a connection file.
+    /// Like [`verify`](Self::verify), with the orderers of a connection file.
     pub async fn verify_with(
         &self,
         file: &ConnectionFile,
@@ -70,8 +70,9 @@ impl Import {
             .await
     }
 
-    /// Returns once a majority of the tickers has confirmed the state, which then includes some more blocks. Wakes the clock of
-    /// an idle channel, and waits without a timeout while the tickers are down.
+    /// Verifies the snapshot. Returns once a majority of the tickers has confirmed the state, which by then includes
+    /// some blocks after the snapshot. Wakes the clock of an idle channel, and waits without a timeout while the
+    /// tickers are down.
     pub async fn verify(
         &self,
         client: &Client,
@@ -81,7 +82,7 @@ impl Import {
         let channel = ChannelTag(*genesis.hash());
         if StateSum::read(&self.store.view()?)?.is_none() {
             return Err(SnapshotError::Unverifiable(
-                "the channel's rules were older than version 3, so tickers publish no hash of the state",
+                "the channel's rules predate version 3, so tickers do not publish a state hash",
             ));
         }
         self.check_beat()?;
@@ -108,7 +109,7 @@ impl Import {
             if let Some(tally) = &mut tally
                 && tally.count(self.ticks(before.next_event)?)?
             {
-                // The hash confirms the state at that block, not the events that were derived on the way to it.
+                // The hash confirms the state at that block, but not the events derived before it.
                 let complete = number_record(BOOKINGS_FROM, tally.agreeing.block + 1);
                 self.store.write(Writes::from([complete])).await?;
                 return Ok(tally.agreeing.clone());
@@ -120,16 +121,17 @@ impl Import {
         }
     }
 
-    /// A block makes at most one beat. The fold adds to the beat, and relies on that bound.
+    /// Checks that the beat does not exceed the height. A block advances the beat by at most one, and the fold relies
+    /// on this bound when it adds to the beat.
     fn check_beat(&self) -> Result<(), SnapshotError> {
         let (view, none, fault) = (self.store.view()?, Writes::new(), RefCell::default());
         if clock::beat(&StateTx::new(&view, &none, &fault, "")) > self.height()? {
-            return Err(SnapshotError::Wrong("it has more beats than blocks"));
+            return Err(SnapshotError::Wrong("its beat number exceeds its block count"));
         }
         Ok(())
     }
 
-    /// Replaces the snapshot's config block by the verified one of that number, which it returns.
+    /// Replaces the snapshot's config block with the verified block of the same number, and returns it.
     async fn fetch_config(&self, client: &Client) -> Result<SealedBlock, SnapshotError> {
         let view = self.store.view()?;
         let tip = read_tip(&self.store, &view)?;
@@ -138,7 +140,8 @@ impl Import {
             .and_then(|bytes| SealedBlock::from_bytes(bytes.into()).ok());
         let number = claimed.ok_or(WRONG_CONFIG)?.number();
         let config = client.blocks(number.0).await?.next().await?.ok_or(WRONG_CONFIG)?;
-        // The hash does not cover the exporter's earlier comparisons. The event count is covered, and must not overflow before.
+        // The hash does not cover the exporter's earlier digest comparisons, so they are discarded. The hash covers the
+        // event count, which must not overflow before it is verified.
         let tip = Tip {
             height: tip.height,
             hash: tip.hash,
@@ -154,7 +157,8 @@ impl Import {
         Ok(config)
     }
 
-    /// Checks the administrators' signatures on the current and the next setup. The fold checks those of later ones.
+    /// Checks the administrators' signatures on the current and the next setup. The fold checks the signatures on later
+    /// setups.
     fn check_setups(&self, channel: &ChannelTag, config: &Bundle) -> Result<(), SnapshotError> {
         let (view, none, fault) = (self.store.view()?, Writes::new(), RefCell::default());
         let state = StateTx::new(&view, &none, &fault, "");
@@ -165,15 +169,16 @@ impl Import {
                 .is_some_and(|signed| is_body(&signed, &setup) && setup::is_allowed(&signed, channel, config))
             {
                 return Err(SnapshotError::Unverifiable(
-                    "it lacks the signatures of the channel's current administrators on the setup that names the tickers; take \
-                     another member's snapshot, or a new one after the administrators have signed the next setup",
+                    "the setup that lists the tickers is not signed by the channel's current administrators; \
+                     use another member's snapshot, or export a new snapshot after the administrators have \
+                     signed the next setup",
                 ));
             }
         }
         fault.take().map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// The accepted ticks among the events from number `first` on.
+    /// Returns the accepted ticks among the events from number `first` onwards.
     fn ticks(&self, first: u64) -> Result<Vec<Ticked>, SnapshotError> {
         let mut ticks = Vec::new();
         each_record(
@@ -222,7 +227,7 @@ impl Tally {
             side.insert(ticked.organisation);
             if side.len() as u64 >= ticked.needed {
                 let wrong =
-                    SnapshotError::Wrong("a majority of the tickers has published another state hash");
+                    SnapshotError::Wrong("a majority of the tickers published a different state hash");
                 return agrees.then_some(true).ok_or(wrong);
             }
         }
@@ -245,7 +250,7 @@ fn state_hash(digests: &[Digest]) -> Option<Bytes> {
     found.map(|found| found.digest.clone())
 }
 
-/// The fold fills in `from_block` where the administrators have left it 0.
+/// Whether `signed` contains `setup`. The fold fills in `from_block` if the administrators left it at 0.
 fn is_body(signed: &SignedSetup, setup: &Setup) -> bool {
     Setup::decode(signed.body.clone()).is_ok_and(|mut body| {
         if body.from_block == 0 {
@@ -255,11 +260,12 @@ fn is_body(signed: &SignedSetup, setup: &Setup) -> bool {
     })
 }
 
-/// The next blocks, up to the first one with a message for the clock, so that no beat is passed over. Empty if the channel is idle.
+/// Reads blocks up to the first one with a clock message, so that no beat is skipped. Returns no blocks if the channel
+/// is idle.
 async fn until_tick(blocks: &mut Blocks) -> Result<Vec<SealedBlock>, SnapshotError> {
     let mut batch = Vec::new();
     while let Ok(next) = timeout(IDLE, blocks.next()).await {
-        let block = next?.ok_or(SnapshotError::Unverifiable("the program is ending"))?;
+        let block = next?.ok_or(SnapshotError::Unverifiable("the agent is shutting down"))?;
         let entries = block
             .decode()
             .ok()

@@ -1,4 +1,4 @@
-//! One test a rule; the module's tables in `docs/spec/rules.md` §10 in the same order.
+//! One test per rule, in the order of the tables in `docs/spec/rules.md` §10.
 
 use std::sync::Arc;
 
@@ -27,11 +27,11 @@ fn msp(settings: &FabricMspConfig) -> Msp {
 }
 
 /// Reads and validates a certificate that `issuer` makes from `spec` for a fresh key.
-fn judge(msp: &Msp, issuer: &Issuer, spec: &Spec) -> Result<(), IdentityError> {
-    judge_key(msp, issuer, spec, &p256())
+fn validate_issued(msp: &Msp, issuer: &Issuer, spec: &Spec) -> Result<(), IdentityError> {
+    validate_with_key(msp, issuer, spec, &p256())
 }
 
-fn judge_key(msp: &Msp, issuer: &Issuer, spec: &Spec, key: &TestKey) -> Result<(), IdentityError> {
+fn validate_with_key(msp: &Msp, issuer: &Issuer, spec: &Spec, key: &TestKey) -> Result<(), IdentityError> {
     msp.deserialize(&serialized(issuer.issue_pem(spec, key)))?
         .validate()
 }
@@ -39,14 +39,14 @@ fn judge_key(msp: &Msp, issuer: &Issuer, spec: &Spec, key: &TestKey) -> Result<(
 fn broken(result: Result<(), IdentityError>) -> BrokenRule {
     match result {
         Err(IdentityError::Invalid { rule, .. }) => rule,
-        other => panic!("no broken rule but {other:?}"),
+        other => panic!("expected a rule violation, got {other:?}"),
     }
 }
 
 fn chain_fault(result: Result<(), IdentityError>) -> ChainError {
     match result {
         Err(IdentityError::Chain { source, .. }) => source,
-        other => panic!("no chain error but {other:?}"),
+        other => panic!("expected a chain error, got {other:?}"),
     }
 }
 
@@ -65,14 +65,14 @@ mod reading;
 
 proptest! {
     #[test]
-    fn any_settings_are_an_msp_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_settings_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let wire = MspConfig { r#type: 0, config: bytes.into() };
         let _ = Msp::new(&wire, MspLevel::V3_0);
     }
 
     #[test]
     fn changed_settings_and_identities_never_panic(
-        place in any::<proptest::sample::Index>(),
+        position in any::<proptest::sample::Index>(),
         flip in 1..=255_u8,
     ) {
         let root = Issuer::root(&Spec::authority("root"), ed25519());
@@ -85,12 +85,12 @@ proptest! {
         let msp = msp(&with);
         let mut wire = config(&with);
         let mut bytes = wire.config.to_vec();
-        let at = place.index(bytes.len());
+        let at = position.index(bytes.len());
         bytes[at] ^= flip;
         wire.config = bytes.into();
         let _ = Msp::new(&wire, MspLevel::V3_0);
         let mut identity = serialized(root.issue_pem(&Spec::leaf("user"), &p256()));
-        let at = place.index(identity.len());
+        let at = position.index(identity.len());
         identity[at] ^= flip;
         if let Ok(identity) = msp.deserialize(&identity) {
             let _ = identity.validate();

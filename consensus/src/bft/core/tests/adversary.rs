@@ -1,39 +1,36 @@
-//! View changes against f Byzantine members that act at random.
+//! View changes with f Byzantine members that act randomly.
 //!
-//! They see every message, sign anything, and tell each correct member something else, while links lose messages by kind and
-//! correct members restart. Then only the links between the correct members heal. Two properties must hold: no two proposals
-//! of one sequence get a quorum of signatures, and the correct members order again without help.
+//! The Byzantine members see every message, sign anything and equivocate, while links drop messages by type and correct
+//! members restart. Afterwards only the links between correct members heal. Two properties must hold: no two proposals
+//! for one sequence get a quorum of signatures, and the correct members resume ordering without intervention.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use protos::wire::smartbftprotos::{
-    Commit, NewView, PrePrepare, Prepare, Proposal, SignedViewData, StateTransferResponse, ViewChange,
-    ViewData,
-};
+use protos::wire::smartbftprotos::{Commit, NewView, Prepare, Proposal, SignedViewData, ViewData};
 
 use super::super::nonces::Nonces;
+use super::forging::{ask, commit, pre_prepare, proposal, state};
 use super::world::*;
-use crate::bft::proposal::ExpectedBlock;
-use crate::bft::signature::{made_for, read_view_data, sign_block, sign_view_data};
+use crate::bft::signature::{made_for, read_view_data, sign_view_data};
 use crate::bft::testing::TestKeys;
 
 const CHAOS_TICKS: u64 = 40 * SECOND;
 /// Enough for every member to lead twice, with the longest view-change timeout.
 const RECOVERY_TICKS: u64 = 120 * SECOND;
 
-/// The faults of the network at one time.
+/// The network faults of one phase.
 #[derive(Clone, Copy, Debug, Default)]
 struct Faults {
     seed: u64,
     /// If set, only this member receives Prepares, so that it locks alone.
     favourite: Option<u64>,
-    /// A bit for each member that is cut off from everything but requests for views.
+    /// A bitmask of the members that are partitioned from all traffic except view-change requests.
     hidden: u64,
 }
 
 thread_local! {
-    /// [`World::loses`] is a plain function, so it cannot capture this.
+    /// [`World::loses`] is a plain function, so it cannot capture the faults.
     static FAULTS: Cell<Faults> = Cell::default();
 }
 
@@ -42,7 +39,7 @@ impl Faults {
         self.hidden & (1 << id) != 0
     }
 
-    /// Gives the same result for a key until the seed changes.
+    /// Returns the same result for a key until the seed changes.
     fn happens(self, key: u64, percent: u64) -> bool {
         Nonces::new(self.seed ^ key).number() % 100 < percent
     }
@@ -51,7 +48,7 @@ impl Faults {
         self.favourite.is_none_or(|favourite| favourite == to)
     }
 
-    /// Loses Commits most often, so that views end with locked members and without a decision.
+    /// Drops Commits most often, so that views end with locked members and without a decision.
     fn loses(self, from: u64, to: u64, content: &Content) -> bool {
         let is_targeted = self.favourite.is_some();
         let (kind, percent) = match content {
@@ -142,7 +139,7 @@ impl Run {
         Ok(())
     }
 
-    /// Targeted faults hide locked members, so that the others lock on something else.
+    /// Targeted faults isolate locked members, so that the others lock on a different proposal.
     fn change_faults(&mut self, is_targeted: bool) {
         let mut faults = Faults {
             seed: self.random.number(),
@@ -150,7 +147,7 @@ impl Run {
             hidden: 0,
         };
         for id in self.correct.clone() {
-            let is_locked = self.world.core(id).own_view_data().in_flight_prepared;
+            let is_locked = self.world.own_view_data(id).in_flight_prepared;
             if is_targeted && is_locked && self.chance(75) {
                 faults.hidden |= 1 << id;
             }
@@ -176,11 +173,11 @@ impl Run {
                 self.interfere();
             }
             self.tick(false)?;
-            if matches!(self.world.node(client).told.get(&ticket), Some(Ok(_))) {
+            if matches!(self.world.node(client).outcomes.get(&ticket), Some(Ok(_))) {
                 return Ok(());
             }
         }
-        Err("the correct members order nothing".to_owned())
+        Err("the correct members did not order any block".to_owned())
     }
 
     fn tick(&mut self, is_chaos: bool) -> Result<(), String> {
@@ -194,16 +191,12 @@ impl Run {
         self.observe()
     }
 
-    /// Messages that never help: requests for later views, and invented view data.
+    /// Sends disruptive messages: requests for later views, and fabricated view data.
     fn interfere(&mut self) {
         for from in self.byzantine.clone() {
             let to = self.some_correct();
-            let view = self.world.core(to).change.view;
-            let ask = ViewChange {
-                next_view: view + 1,
-                ..ViewChange::default()
-            };
-            self.world.forge(from, to, Content::ViewChange(ask));
+            let view = self.world.core(to).views.current();
+            self.world.forge(from, to, ask(view + 1));
             let leader = self.world.core(to).next_leader().0;
             let signed = self.invented_view_data(from, to);
             self.world.forge(from, leader, Content::ViewData(signed));
@@ -218,7 +211,7 @@ impl Run {
         }
         let leader = self.world.core(to).next_leader().0;
         if self.byzantine.contains(&leader) && self.chance(40) {
-            let message = if self.world.core(to).is_in_view() {
+            let message = if self.world.core(to).snapshot().is_in_view() {
                 self.pre_prepare(to)
             } else {
                 self.new_view(to)
@@ -230,9 +223,11 @@ impl Run {
         for from in self.byzantine.clone() {
             let core = self.world.core(to);
             let mut messages = Vec::new();
-            if let Some(accepted) = &core.accepted {
+            if let Some(accepted) = core.round.accepted() {
                 messages.extend(prepares.then(|| Content::Prepare(accepted.prepare())));
-                messages.extend(commits.then(|| commit(accepted, from)));
+                messages.extend(
+                    commits.then(|| Content::Commit(commit(&accepted.proposal, from, accepted.for_view))),
+                );
             }
             if lies {
                 messages.extend(dissent(core));
@@ -244,18 +239,13 @@ impl Run {
     }
 
     fn pre_prepare(&mut self, to: u64) -> Content {
-        let at = self.world.core(to).position();
-        Content::PrePrepare(PrePrepare {
-            view: at.view,
-            seq: at.sequence,
-            proposal: Some(self.invented_proposal(to, at.view)),
-            prev_commit_signatures: Vec::new(),
-        })
+        let view = self.world.core(to).views.running();
+        Content::PrePrepare(pre_prepare(&self.invented_proposal(to, view)))
     }
 
-    /// A random quorum of real and invented view data.
+    /// A random quorum of real and fabricated view data.
     fn new_view(&mut self, to: u64) -> Content {
-        let view = self.world.core(to).change.view;
+        let view = self.world.core(to).views.current();
         let mut entries = self.view_data.get(&view).cloned().unwrap_or_default();
         entries.sort_by_cached_key(|signed| (FAULTS.get().hides(signed.signer), self.random.number()));
         for from in self.byzantine.clone() {
@@ -269,9 +259,9 @@ impl Run {
         })
     }
 
-    /// View data of `from` that fits the view and the last block of member `like`.
+    /// Fabricates view data from member `from` that matches the view and the last block of member `like`.
     fn invented_view_data(&mut self, from: u64, like: u64) -> SignedViewData {
-        let own = self.world.core(like).own_view_data();
+        let own = self.world.own_view_data(like);
         let in_flight_proposal = match self.index(4) {
             0 => None,
             1 => {
@@ -280,7 +270,7 @@ impl Run {
             }
             _ => {
                 let other = self.some_correct();
-                self.world.core(other).own_view_data().in_flight_proposal
+                self.world.own_view_data(other).in_flight_proposal
             }
         };
         let data = ViewData {
@@ -291,18 +281,12 @@ impl Run {
         sign_view_data(&data, ConsenterId(from), &TestKeys(from)).unwrap()
     }
 
-    /// One of three proposals for the next sequence of member `like`. The last one has a request twice, and is invalid.
+    /// One of three proposals for the next sequence of member `like`. The third is invalid because it contains a
+    /// duplicate request.
     fn invented_proposal(&mut self, like: u64, view: u64) -> Proposal {
         let names: &[&str] = [&["a"][..], &["b"], &["c", "c"]][self.index(3)];
-        let entries = names
-            .iter()
-            .map(|name| request(name).submission.envelope.into_entry());
-        let core = self.world.core(like);
-        let expected = ExpectedBlock {
-            metadata: core.metadata_in(view),
-            ..core.expected()
-        };
-        build(&expected, entries.collect())
+        let requests = names.iter().copied().map(request).collect();
+        proposal(&self.world, like, view, requests)
     }
 
     /// Collects the messages of the correct members, and checks their signatures for a fork.
@@ -337,31 +321,16 @@ impl Run {
     }
 }
 
-fn commit(accepted: &AcceptedProposal, from: u64) -> Content {
-    let nonce = configtx::bft::nonce(accepted.for_view, 0);
-    Content::Commit(Commit {
-        view: accepted.at.view,
-        seq: accepted.at.sequence,
-        digest: accepted.digest.clone(),
-        signature: sign_block(&accepted.proposal, ConsenterId(from), nonce, &TestKeys(from)),
-        assist: false,
-    })
-}
-
-/// Claims that would release the lock of this member, if enough members made them.
+/// Returns messages that would release this member's lock if enough members sent them.
 fn dissent(core: &BftCore) -> [Content; 2] {
-    let (view, sequence) = (core.change.view + 1, core.sequence());
+    let (view, sequence) = (core.views.current() + 1, core.view().sequence);
     let prepare = Prepare {
         view,
         seq: sequence,
         digest: "0".repeat(64),
         assist: true,
     };
-    let state = StateTransferResponse {
-        view_num: view,
-        sequence,
-    };
-    [Content::Prepare(prepare), Content::StateTransferResponse(state)]
+    [Content::Prepare(prepare), state(view, sequence)]
 }
 
 fn run_seeds(seeds: std::ops::Range<u64>) {

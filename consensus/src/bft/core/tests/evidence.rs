@@ -1,23 +1,10 @@
-//! Evidence that is outdated or invented. Messages of the Byzantine member are forged.
+//! Outdated or fabricated evidence. The Byzantine member's messages are forged.
 
 use protos::wire::common::BlockHeader;
-use protos::wire::smartbftprotos::{
-    NewView, Proposal, SignedViewData, StateTransferResponse, ViewChange, ViewData,
-};
+use protos::wire::smartbftprotos::{NewView, Proposal, SignedViewData, ViewData};
 
 use super::forging::*;
 use super::world::*;
-
-fn ask(next_view: u64) -> Content {
-    Content::ViewChange(ViewChange {
-        next_view,
-        ..ViewChange::default()
-    })
-}
-
-fn state(view_num: u64, sequence: u64) -> Content {
-    Content::StateTransferResponse(StateTransferResponse { view_num, sequence })
-}
 
 fn last_view_data(world: &World, id: u64) -> SignedViewData {
     let signed = world.nodes[&id].sent.iter().rev().find_map(|sent| match sent {
@@ -35,7 +22,7 @@ fn send(world: &mut World, from: u64, receivers: &[u64], content: &Content) {
 }
 
 fn accepted_by(world: &World, id: u64) -> Proposal {
-    world.core(id).accepted.as_ref().unwrap().proposal.clone()
+    world.core(id).round.accepted().unwrap().proposal.clone()
 }
 
 /// The Byzantine leader of `view` proposes another block, and votes for it.
@@ -69,7 +56,7 @@ fn view_started_under_former_members_releases_no_lock() {
 }
 
 fn change_members_with_an_old_proposal(restarts: bool) {
-    // The members are 1 to 4, and 5 replaces 3. Only 4 is Byzantine.
+    // The initial members are 1 to 4, and member 5 replaces member 3. Only member 4 is Byzantine.
     let mut world = World::running(1..=5);
     for id in 1..=5 {
         world.crash(id);
@@ -81,7 +68,7 @@ fn change_members_with_an_old_proposal(restarts: bool) {
     world.next_config = Some(config([1, 2, 4, 5]));
     let replacement = proposal(&world, 1, 0, vec![config_request("5 replaces 3")]);
 
-    // 1 stays in view 0. The others start view 1, and leave it.
+    // Member 1 stays in view 0. The other members start view 1 and then leave it.
     world.cut_off(1);
     world.ticks(8 * SECOND);
     assert_eq!([2, 3].map(|id| world.core(id).view().view), [1, 1]);
@@ -114,7 +101,8 @@ fn change_members_with_an_old_proposal(restarts: bool) {
         world.start(2);
     }
 
-    // 1 and 5 fetch it, and decide block 2 with 4 in view 0. Only 1 writes it.
+    // Members 1 and 5 fetch the config block, and decide block 2 together with member 4 in view 0. Only member 1 writes
+    // block 2.
     world.cut.clear();
     world.ticks(11 * SECOND);
     assert_eq!(world.node(1).height(), 2);
@@ -132,7 +120,7 @@ fn change_members_with_an_old_proposal(restarts: bool) {
     let decided = world.node(1).blocks[2].header.clone().unwrap();
     world.cut_off(1);
 
-    // 4 states view 1 at sequence 2. Member 2 must not confirm that, although it once started view 1.
+    // Member 4 reports view 1 at sequence 2. Member 2 must not confirm this, although it once started view 1.
     world.ticks(3 * SECOND);
     send(&mut world, 4, &[5], &state(1, 2));
     send(&mut world, 4, &[5], &ask(2));
@@ -149,7 +137,8 @@ fn change_members_with_an_old_proposal(restarts: bool) {
 
 #[test]
 fn member_that_lost_blocks_releases_no_lock() {
-    // Only 2 is Byzantine. 1 writes block 1, 3 is locked on it, and 4 has nothing.
+    // Only member 2 is Byzantine. Member 1 writes block 1, member 3 is locked on that block, and member 4 has not
+    // received it.
     let mut world = World::running(1..=4);
     world.crash(2);
     for id in [1, 3, 4] {
@@ -164,7 +153,7 @@ fn member_that_lost_blocks_releases_no_lock() {
     send(&mut world, 2, &[1], &Content::Commit(commit(&decided, 2, 0)));
     let decided = world.node(1).blocks[1].header.clone().unwrap();
 
-    // 1 starts view 1 after that block.
+    // Member 1 starts view 1 after block 1.
     world.cut_off(3);
     world.ticks(5 * SECOND);
     send(&mut world, 2, &[1, 4], &ask(1));
@@ -181,11 +170,12 @@ fn member_that_lost_blocks_releases_no_lock() {
     );
     assert_eq!(world.core(1).view().view, 1);
 
-    // Its ledger loses the block, which its log detects. 2 states view 1 at sequence 1, which 1 must not confirm.
+    // Member 1 loses the block and detects this from its log. Member 2 reports view 1 at sequence 1, which member 1
+    // must not confirm.
     world.crash(1);
     world.node(1).blocks.truncate(1);
     world.start(1);
-    assert!(world.core(1).lacks_blocks());
+    assert!(world.core(1).snapshot().lacks_blocks);
     world.cut.clear();
     world.loses = |_, _, _| false;
     world.ticks(2 * SECOND);
@@ -196,7 +186,7 @@ fn member_that_lost_blocks_releases_no_lock() {
 
 #[test]
 fn view_data_replaced_during_validation_does_not_stop_leader() {
-    // Only 2 is Byzantine, and 1 leads view 4.
+    // Only member 2 is Byzantine, and member 1 leads view 4.
     let mut world = World::running(1..=4);
     world.crash(2);
     let valid = proposal(&world, 1, 0, vec![request("a")]);
@@ -208,7 +198,7 @@ fn view_data_replaced_during_validation_does_not_stop_leader() {
     let invented = view_data(&world, 2, 1, 4, Some(&invalid));
     send(&mut world, 2, &[1], &Content::ViewData(invented));
     world.ticks(2 * SECOND);
-    assert!(world.core(1).judges_are_busy());
+    assert!(world.core(1).verifier.is_busy());
 
     let replaced = view_data(&world, 2, 1, 4, None);
     send(&mut world, 2, &[1], &Content::ViewData(replaced));

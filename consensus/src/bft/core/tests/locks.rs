@@ -48,7 +48,7 @@ fn conflicting_new_views_lock_no_member() {
     }
     let ticket = world.submit(3, request("c"));
     world.ticks(60 * SECOND);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(1)));
 }
 
 #[test]
@@ -73,12 +73,12 @@ fn started_view_releases_an_older_lock_after_restarts() {
     restart_with(&mut world, 1, locked(&old, 1, 0), 7);
     restart_with(&mut world, 2, locked(&new, 2, 3), 7);
     // Member 3 prepared the new proposal too, but started view 5 after that and so forgot it.
-    let started = world.core(3).view_started(5);
+    let started = world.core(3).log.new_view_record(world.core(3).snapshot(), 5);
     restart_with(&mut world, 3, vec![started], 7);
-    // It leaves a view, which rewrites its log, before anybody hears of view 5.
+    // Member 3 leaves a view, which rewrites its log, before any other member learns of view 5.
     world.loses = |_, _, content| matches!(content, Content::StateTransferResponse(_));
     world.ticks(25 * SECOND);
-    assert_eq!(world.core(3).change.view, 8);
+    assert_eq!(world.core(3).views.current(), 8);
     world.crash(3);
     world.start(3);
     world.loses = |_, _, _| false;
@@ -126,9 +126,9 @@ fn one_dissenter_does_not_release_a_lock() {
     }
     world.forge(2, 1, Content::Prepare(prepare(&own, 1)));
     world.forge(3, 1, Content::Prepare(prepare(&other, 0)));
-    assert!(world.core(1).own_view_data().in_flight_prepared);
+    assert!(world.own_view_data(1).in_flight_prepared);
     world.forge(3, 1, Content::Prepare(prepare(&other, 2)));
-    assert!(!world.core(1).own_view_data().in_flight_prepared);
+    assert!(!world.own_view_data(1).in_flight_prepared);
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn proposal_of_a_future_view_is_not_finished() {
 
 #[test]
 fn commit_without_prepare_counts_when_finishing() {
-    // Member 4 finishes the proposal as members of Fabric do, and member 3 is down.
+    // Member 4 finishes the proposal the way Fabric orderers do, and member 3 is down.
     let mut world = waiting_for(1);
     let proposal = first_proposal(&world, 0, &["a"]);
     world.crash(3);
@@ -181,8 +181,9 @@ fn commit_without_prepare_counts_when_finishing() {
 }
 
 #[test]
-fn standstill_of_version_0_1_0_ends_after_upgrade() {
-    // Its logs after a partition and a crash: one member is locked, and the others have started view 1 without the proposal.
+fn stalled_0_1_0_channel_recovers_after_upgrade() {
+    // Logs of version 0.1.0 after a partition and a crash: one member is locked, and the others have started view 1
+    // without the proposal.
     let mut world = waiting_for(11);
     let proposal = first_proposal(&world, 0, &["a"]);
     let records = locked(&proposal, 1, 0);
@@ -210,5 +211,5 @@ fn member_that_lost_blocks_sends_no_view_data() {
     world.node(4).is_fetching_slow = false;
     let ticket = world.submit(3, request("c"));
     world.ticks(10 * SECOND);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(3)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(3)));
 }

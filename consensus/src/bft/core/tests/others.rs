@@ -1,4 +1,4 @@
-//! What members may send, and what must come of it.
+//! Handling of unusual messages, and status reporting.
 
 use prost::Message as _;
 use protos::wire::smartbftprotos::{
@@ -9,7 +9,7 @@ use super::world::*;
 use crate::bft::core::nonces::Nonces;
 
 #[test]
-fn no_message_makes_a_member_panic() {
+fn malformed_messages_cause_no_panic() {
     let mut world = World::running(1..=4);
     world.submit(1, request("a"));
     world.run();
@@ -41,10 +41,10 @@ fn no_message_makes_a_member_panic() {
     world.ticks(120 * SECOND);
     let ticket = world.submit(2, request("b"));
     world.ticks(20 * SECOND);
-    assert!(world.node(2).told[&ticket].is_ok());
+    assert!(world.node(2).outcomes[&ticket].is_ok());
 }
 
-/// Messages with parts that are missing, empty or at the end of their range.
+/// Messages with missing, empty or extreme field values.
 fn odd_messages() -> Vec<Content> {
     let digest = "0".repeat(64);
     let signed = SignedViewData {
@@ -88,7 +88,7 @@ fn odd_messages() -> Vec<Content> {
 }
 
 #[test]
-fn larger_messages_than_members_need_are_refused() {
+fn oversized_messages_are_rejected() {
     let mut world = World::running(1..=4);
     let huge = Proposal {
         payload: vec![0; 1 << 20].into(),
@@ -101,13 +101,12 @@ fn larger_messages_than_members_need_are_refused() {
         prev_commit_signatures: Vec::new(),
     };
     world.forge(1, 2, Content::PrePrepare(message));
-    let refused =
-        |notice: &Notice| matches!(notice, Notice::Refused { reason, .. } if reason.contains("at most"));
+    let refused = |notice: &Notice| matches!(notice, Notice::Refused { reason, .. } if reason.contains("exceeds the limit"));
     assert!(world.node(2).notices.iter().any(refused));
 }
 
 #[test]
-fn a_member_that_hears_too_few_others_says_so_although_its_leader_is_alive() {
+fn missing_quorum_is_reported_despite_live_leader() {
     let mut world = World::running(1..=4);
     world.ticks(8 * SECOND);
     assert_eq!(world.core(3).status().trouble, None);
@@ -116,18 +115,18 @@ fn a_member_that_hears_too_few_others_says_so_although_its_leader_is_alive() {
     world.ticks(8 * SECOND);
     let status = world.core(3).status();
     assert_eq!(status.leader, Some(ConsenterId(1)));
-    let trouble = "2 of 4 consenters answer, 3 are needed";
+    let trouble = "2 of 4 consenters are responding, 3 are needed";
     assert_eq!(status.trouble.as_deref(), Some(trouble));
 }
 
 #[test]
-fn equal_members_name_the_sequence_by_one_rule() {
+fn reported_sequence_depends_on_decision_since_view_start() {
     let mut world = World::running(1..=4);
-    assert_eq!(world.core(1).told_sequence(), 1);
+    assert_eq!(world.core(1).snapshot().reported_sequence, 1);
     world.submit(1, request("a"));
     world.run();
-    assert_eq!(world.core(1).told_sequence(), 1);
+    assert_eq!(world.core(1).snapshot().reported_sequence, 1);
     world.crash(2);
     world.start(2);
-    assert_eq!(world.core(2).told_sequence(), 2);
+    assert_eq!(world.core(2).snapshot().reported_sequence, 2);
 }

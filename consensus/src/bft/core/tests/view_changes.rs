@@ -1,17 +1,18 @@
-//! Leaders that are silent or lie, and what the next view does.
+//! View changes after unresponsive or Byzantine leaders.
 
-use protos::wire::smartbftprotos::{HeartBeat, PrePrepare, Prepare, ViewChange};
+use protos::wire::smartbftprotos::{HeartBeat, PrePrepare, Prepare};
 
+use super::forging::{ask, pre_prepare, prepare};
 use super::world::*;
 
 #[test]
-fn a_dead_leader_is_replaced_and_its_requests_are_ordered() {
+fn crashed_leader_is_replaced_and_requests_are_ordered() {
     let mut world = World::running(1..=4);
     world.crash(1);
     let ticket = world.submit(3, request("a"));
     world.ticks(8 * SECOND);
     assert_eq!(world.core(3).view().view, 1);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(1)));
     world.start(1);
     world.ticks(20 * SECOND);
     assert_eq!(world.core(1).view(), world.core(3).view());
@@ -19,14 +20,14 @@ fn a_dead_leader_is_replaced_and_its_requests_are_ordered() {
 }
 
 #[test]
-fn two_dead_leaders_in_a_row_are_replaced() {
+fn two_consecutive_crashed_leaders_are_replaced() {
     let mut world = World::running(1..=7);
     world.crash(1);
     world.crash(2);
     let ticket = world.submit(5, request("a"));
     world.ticks(60 * SECOND);
     assert_eq!(world.core(5).view().view, 2);
-    assert_eq!(world.node(5).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(5).outcomes[&ticket], Ok(BlockNumber(1)));
 }
 
 #[test]
@@ -35,7 +36,8 @@ fn unsigned_metadata_does_not_block_view_change() {
     world.cut_off(4);
     world.submit(1, request("a"));
     world.ticks(1);
-    // 1 is faulty. It makes 4 fetch its copy of the block, in which a slot is altered, and goes silent.
+    // Member 1 is Byzantine. It makes member 4 fetch a copy of the block with an altered metadata slot, then stops
+    // responding.
     world.node(1).blocks[1].metadata.as_mut().unwrap().metadata[2] = vec![1].into();
     world.cut.remove(&(1, 4));
     world.forge(1, 4, Content::HeartBeat(HeartBeat { view: 0, seq: 3 }));
@@ -56,7 +58,7 @@ fn unsigned_metadata_does_not_block_view_change() {
 }
 
 #[test]
-fn a_member_that_complains_alone_goes_on_voting() {
+fn lone_complaining_member_keeps_voting() {
     let mut world = World::running(1..=4);
     world.cut.insert((1, 4));
     world.ticks(5 * SECOND);
@@ -68,12 +70,12 @@ fn a_member_that_complains_alone_goes_on_voting() {
             .any(|sent| matches!(sent, Content::ViewChange(_)))
     );
     world.cut.clear();
-    world.crash(2); // now every vote counts
+    world.crash(2); // every remaining vote is now needed
     let ticket = world.submit(1, request("a"));
     world.ticks(SECOND);
-    assert_eq!(world.node(1).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(1).outcomes[&ticket], Ok(BlockNumber(1)));
     assert_eq!(world.core(4).view().view, 0);
-    // It has stopped to ask.
+    // The member no longer requests a view change.
     world.node(4).sent.clear();
     world.ticks(10 * SECOND);
     assert!(
@@ -86,17 +88,17 @@ fn a_member_that_complains_alone_goes_on_voting() {
 }
 
 #[test]
-fn a_request_that_only_one_member_has_brings_a_deaf_leader_down() {
+fn overdue_request_of_one_member_replaces_unreachable_leader() {
     let mut world = World::running(1..=4);
     world.cut.extend([(2, 1), (3, 1), (4, 1)]);
     let ticket = world.submit(4, request("a"));
     world.ticks(30 * SECOND);
     assert_eq!(world.core(4).view().view, 1);
-    assert_eq!(world.node(4).told[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.node(4).outcomes[&ticket], Ok(BlockNumber(1)));
 }
 
 #[test]
-fn a_leader_that_cannot_have_a_request_ordered_asks_for_the_next_view() {
+fn leader_with_overdue_request_requests_next_view() {
     let mut world = World::running(1..=4);
     world.crash(2);
     world.crash(3);
@@ -107,7 +109,7 @@ fn a_leader_that_cannot_have_a_request_ordered_asks_for_the_next_view() {
 }
 
 #[test]
-fn what_one_member_has_decided_is_finished_by_the_next_view() {
+fn next_view_finishes_proposal_decided_by_one_member() {
     let mut world = World::running(1..=4);
     world.loses = |_, to, content| to != 1 && matches!(content, Content::Commit(_));
     world.submit(1, request("a"));
@@ -154,13 +156,13 @@ fn view_data_from_other_channel_is_rejected() {
         world.submit(1, request(name));
         world.ticks(1);
     }
-    // All commit block 3. Only 1 gets the Commits, and writes it.
+    // All members commit block 3. Only member 1 receives the Commits and writes the block.
     world.loses = |_, to, content| to != 1 && matches!(content, Content::Commit(_));
     world.submit(1, request("p"));
     world.ticks(1);
     assert_eq!([1, 3, 4].map(|id| world.node(id).height()), [4, 3, 3]);
     world.cut_off(1);
-    world.crash(2); // it is faulty: what follows is sent in its name
+    world.crash(2); // member 2 is Byzantine: the following messages are forged
     world.ticks(5 * SECOND);
 
     let data = ViewData {
@@ -170,18 +172,14 @@ fn view_data_from_other_channel_is_rejected() {
     };
     let of_2 = sign_view_data(&data, ConsenterId(2), &TestKeys(2)).unwrap();
     for to in [3, 4] {
-        let ask = ViewChange {
-            next_view: 1,
-            ..ViewChange::default()
-        };
-        world.forge(2, to, Content::ViewChange(ask));
+        world.forge(2, to, ask(1));
         let signed_view_data = vec![of_2.clone(), of_3.clone(), of_4.clone()];
         world.forge(2, to, Content::NewView(NewView { signed_view_data }));
     }
     world.run();
     world.loses = |_, _, _| false;
 
-    // 2 proposes another block 3, and votes for it.
+    // Member 2 proposes a different block 3 and votes for it.
     let entry = request("other").submission.envelope.into_entry();
     let proposal = build(&world.core(4).expected(), vec![entry]);
     let (view, seq) = (1, 3);
@@ -223,7 +221,7 @@ fn view_data_from_other_channel_is_rejected() {
 }
 
 #[test]
-fn a_member_votes_for_one_proposal_of_a_lying_leader() {
+fn member_votes_for_one_proposal_of_equivocating_leader() {
     let mut world = World::running(1..=4);
     let expected = world.core(2).expected();
     let proposals = ["a", "b"].map(|name| {
@@ -231,13 +229,7 @@ fn a_member_votes_for_one_proposal_of_a_lying_leader() {
         build(&expected, vec![entry])
     });
     for proposal in &proposals {
-        let message = PrePrepare {
-            view: 0,
-            seq: 1,
-            proposal: Some(proposal.clone()),
-            prev_commit_signatures: Vec::new(),
-        };
-        world.forge(1, 2, Content::PrePrepare(message));
+        world.forge(1, 2, Content::PrePrepare(pre_prepare(proposal)));
         world.run();
     }
     let votes = world.node(2).votes(1);
@@ -246,27 +238,15 @@ fn a_member_votes_for_one_proposal_of_a_lying_leader() {
 }
 
 #[test]
-fn a_leader_that_proposed_two_things_cannot_keep_the_next_view_from_starting() {
+fn equivocating_leader_cannot_block_the_next_view() {
     let mut world = World::running(1..=4);
     let expected = world.core(2).expected();
-    world.crash(1); // what follows is sent in its name
+    world.crash(1); // the following messages are forged
     for (name, to) in [("a", 2), ("a", 3), ("b", 4)] {
         let entry = request(name).submission.envelope.into_entry();
         let proposal = build(&expected, vec![entry]);
-        let vote = Prepare {
-            view: 0,
-            seq: 1,
-            digest: digest(&proposal),
-            assist: false,
-        };
-        let message = PrePrepare {
-            view: 0,
-            seq: 1,
-            proposal: Some(proposal),
-            prev_commit_signatures: Vec::new(),
-        };
-        world.forge(1, to, Content::PrePrepare(message));
-        world.forge(1, to, Content::Prepare(vote));
+        world.forge(1, to, Content::PrePrepare(pre_prepare(&proposal)));
+        world.forge(1, to, Content::Prepare(prepare(&proposal, 0)));
     }
     world.run();
     assert_eq!([2, 3, 4].map(|id| world.node(id).votes(1).len()), [2, 2, 1]);
@@ -282,20 +262,20 @@ fn a_leader_that_proposed_two_things_cannot_keep_the_next_view_from_starting() {
 #[test]
 fn quorum_recovers_from_lone_prepared_member() {
     let mut world = World::running(1..=4);
-    // Only 1 gets the Prepares of view 0.
+    // Only member 1 receives the Prepares of view 0.
     world.loses = |_, to, content| to != 1 && matches!(content, Content::Prepare(vote) if vote.view == 0);
     world.submit(1, request("p"));
     world.ticks(1);
     assert_eq!([1, 2, 3, 4].map(|id| world.node(id).votes(1).len()), [2, 1, 1, 1]);
 
-    // The others start view 1 without it. Then their leader crashes, and they ask for view 2.
+    // The others start view 1 without member 1. Then their leader crashes, and they request view 2.
     world.cut_off(1);
     world.ticks(8 * SECOND);
     assert_eq!([3, 4].map(|id| world.core(id).view().view), [1, 1]);
     world.crash(2);
     world.ticks(5 * SECOND);
 
-    // 1 hears these requests before it hears of view 1.
+    // Member 1 receives these requests before it learns of view 1.
     world.cut.clear();
     world.loses = |_, _, content| matches!(content, Content::StateTransferResponse(_));
     world.ticks(SECOND);
@@ -312,18 +292,16 @@ fn quorum_recovers_from_lone_prepared_member() {
 }
 
 #[test]
-fn a_bad_proposal_makes_members_complain_and_stops_none_of_them() {
+fn invalid_proposal_causes_complaint_without_stopping_members() {
     let mut world = World::running(1..=4);
     let mut expected = world.core(2).expected();
     expected.number = BlockNumber(7);
     let entry = request("a").submission.envelope.into_entry();
-    let message = PrePrepare {
-        view: 0,
-        seq: 1,
-        proposal: Some(build(&expected, vec![entry])),
-        prev_commit_signatures: Vec::new(),
-    };
-    world.forge(1, 2, Content::PrePrepare(message));
+    world.forge(
+        1,
+        2,
+        Content::PrePrepare(pre_prepare(&build(&expected, vec![entry]))),
+    );
     world.run();
     world.ticks(1);
     assert!(
@@ -340,7 +318,7 @@ fn a_bad_proposal_makes_members_complain_and_stops_none_of_them() {
 }
 
 #[test]
-fn a_proposal_that_is_judged_after_its_view_was_left_gets_no_vote() {
+fn proposal_validated_after_leaving_view_gets_no_vote() {
     let mut world = World::running(1..=4);
     world.node(4).is_judging_slow = true;
     world.node(3).is_judging_slow = true;
@@ -371,7 +349,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
         let mut world = World::running(1..=4);
         let entry = request("invented").submission.envelope.into_entry();
         let invented = build(&world.core(2).expected(), vec![entry]);
-        // 1 is prepared, 3 has accepted the proposal, 4 has nothing.
+        // Member 1 is prepared, member 3 has accepted the proposal, and member 4 has not received it.
         world.loses = |_, to, content| match content {
             Content::PrePrepare(message) => message.view == 0 && to == 4,
             Content::Prepare(vote) => vote.view == 0 && to != 1,
@@ -380,7 +358,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
         world.submit(1, request("p"));
         world.ticks(1);
         assert_eq!([1, 3, 4].map(|id| world.node(id).votes(1).len()), [2, 1, 0]);
-        world.crash(2); // it is faulty: what follows is sent in its name
+        world.crash(2); // member 2 is Byzantine: the following messages are forged
         world.ticks(12 * SECOND);
         world.loses = |_, _, _| false;
 
@@ -420,7 +398,7 @@ fn byzantine_leader_cannot_force_withdrawal() {
 }
 
 #[test]
-fn late_messages_of_an_earlier_view_change_nothing() {
+fn late_messages_from_earlier_view_are_ignored() {
     let mut world = World::running(1..=4);
     world.crash(1);
     world.ticks(8 * SECOND);
@@ -444,7 +422,7 @@ fn late_messages_of_an_earlier_view_change_nothing() {
 }
 
 #[test]
-fn a_member_that_missed_a_view_change_learns_the_view_from_the_others() {
+fn member_that_missed_view_change_learns_the_view() {
     let mut world = World::running(1..=7);
     world.cut_off(7);
     world.crash(1);
@@ -458,15 +436,11 @@ fn a_member_that_missed_a_view_change_learns_the_view_from_the_others() {
 
 #[test]
 fn members_in_different_views_converge() {
-    /// 1 and 2 are faulty. They ask 3, 4 and 5 for the highest view, and send nothing else.
+    /// Members 1 and 2 are Byzantine. They send requests for the highest view to members 3, 4 and 5, and nothing else.
     fn pass(world: &mut World, seconds: u64) {
         for _ in 0..seconds * SECOND {
             for (from, to) in [(1, 3), (1, 4), (1, 5), (2, 3), (2, 4), (2, 5)] {
-                let ask = ViewChange {
-                    next_view: u64::MAX,
-                    ..ViewChange::default()
-                };
-                world.forge(from, to, Content::ViewChange(ask));
+                world.forge(from, to, ask(u64::MAX));
             }
             world.ticks(1);
         }
@@ -486,7 +460,7 @@ fn members_in_different_views_converge() {
         world.cut.clear();
         pass(&mut world, 800); // fifty more
 
-        let views = [3, 4, 5, 6, 7].map(|id| world.core(id).change.view);
+        let views = [3, 4, 5, 6, 7].map(|id| world.core(id).views.current());
         assert!(
             views.iter().all(|view| *view == views[0]),
             "honest members are in views {views:?}, with speed_up_view_change: {speeds_up_view_change}"
@@ -502,16 +476,12 @@ fn members_in_different_views_converge() {
 }
 
 #[test]
-fn one_liar_cannot_call_for_a_view_change_or_a_sync() {
+fn one_byzantine_member_triggers_no_view_change_or_sync() {
     let mut world = World::running(1..=4);
     world.ticks(1);
     world.node(2).notices.clear();
     for next_view in [1, 2, u64::MAX] {
-        let ask = ViewChange {
-            next_view,
-            ..ViewChange::default()
-        };
-        world.forge(4, 2, Content::ViewChange(ask));
+        world.forge(4, 2, ask(next_view));
         let heartbeat = HeartBeat {
             view: next_view,
             seq: u64::MAX,
@@ -524,7 +494,7 @@ fn one_liar_cannot_call_for_a_view_change_or_a_sync() {
 }
 
 #[test]
-fn evidence_for_a_view_that_its_leader_has_not_reached_is_kept() {
+fn leader_buffers_early_view_data() {
     let mut world = World::running(1..=4);
     world.crash(1);
     world.loses = |_, to, content| to == 2 && matches!(content, Content::ViewChange(_));
@@ -557,5 +527,5 @@ fn padded_signatures_do_not_block_view_change() {
     world.crash(1);
     let ticket = world.submit(3, request("b"));
     world.ticks(10 * SECOND);
-    assert_eq!(world.node(3).told[&ticket], Ok(BlockNumber(2)));
+    assert_eq!(world.node(3).outcomes[&ticket], Ok(BlockNumber(2)));
 }

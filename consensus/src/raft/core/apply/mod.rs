@@ -1,5 +1,5 @@
-//! Turns committed entries into blocks in the ledger: in order, once, and never before the config they need is in
-//! force.
+//! Writes committed entries to the ledger as blocks: in order, exactly once, and only after the config they depend on
+//! is applied.
 //!
 //! ```text
 //! committed ─> queue ─> asked for (position, tip) ─> Written, ConfigApplied ─> durable
@@ -8,7 +8,7 @@
 //!                └ a block the ledger has: its hash is compared, and it is passed over
 //! ```
 //!
-//! This file has the state, `entries` the steps.
+//! This file defines the state; `entries` handles individual blocks.
 
 use std::collections::VecDeque;
 
@@ -16,8 +16,10 @@ use bytes::Bytes;
 use protos::BlockNumber;
 use protos::block::Hash;
 
+use super::catch_up::CatchUp;
 use super::event::Tip;
 use super::member::Membership;
+use crate::raft::node::window::LogPosition;
 use crate::ticket::TicketId;
 use crate::wal::{Checkpoint, EntryKind, LogEntry};
 
@@ -25,15 +27,15 @@ mod entries;
 
 pub(super) use entries::config_facts;
 
-/// Most open writes; one sync of the ledger covers as many.
+/// Maximum number of in-flight writes; one ledger sync covers them all.
 const WRITES_OPEN_MAX: usize = 64;
-/// Most bytes in open writes. One write is always allowed.
+/// Maximum bytes in in-flight writes. One write is always allowed.
 const BYTES_OPEN_MAX: usize = 16 << 20;
-/// Bytes committed but not durable here at which a leader stops proposing.
+/// Backlog (committed bytes not yet durable locally) at which a leader stops proposing.
 const BACKLOG_LEADER_MAX: usize = 32 << 20;
-/// The same for a single member: more would only wait for open writes.
+/// Backlog limit for a single-member cluster. Additional blocks would only queue behind in-flight writes.
 const BACKLOG_ALONE_MAX: usize = BYTES_OPEN_MAX;
-/// Bytes committed but not durable here at which appends are dropped. The leader sends them again.
+/// Backlog at which incoming appends are dropped. The leader retransmits them.
 pub(super) const BACKLOG_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
@@ -58,25 +60,12 @@ pub(super) struct Link {
 
 /// A block that is being written.
 #[derive(Debug)]
-struct OpenWrite {
-    number: BlockNumber,
-    index: u64,
-    term: u64,
-    entry: Bytes,
-    tickets: Vec<TicketId>,
-}
-
-/// State of fetching blocks from other orderers.
-#[derive(Debug, Default, PartialEq)]
-pub(super) enum PullState {
-    #[default]
-    Idle,
-    /// This write records that the ledger may get ahead of the log.
-    Recording {
-        number: u64,
-        through: BlockNumber,
-    },
-    Running,
+pub(super) struct OpenWrite {
+    pub(super) number: BlockNumber,
+    pub(super) index: u64,
+    pub(super) term: u64,
+    pub(super) entry: Bytes,
+    pub(super) tickets: Vec<TicketId>,
 }
 
 #[derive(Debug)]
@@ -87,10 +76,8 @@ pub(super) struct ApplyState {
     open_bytes: usize,
     /// Members after the config block that is being written.
     awaited: Option<Membership>,
-    pub(super) pulling: PullState,
-    /// The snapshot for which blocks are being fetched, if any.
-    pub(super) pulled_for: Option<Checkpoint>,
-    /// A block that others have, to be fetched once no write is open.
+    pub(super) catch_up: CatchUp,
+    /// A block available from other orderers, to be fetched once no write is in flight.
     behind: Option<BlockNumber>,
     /// Index and term of the last applied entry.
     index: u64,
@@ -98,44 +85,48 @@ pub(super) struct ApplyState {
     tip: Link,
     /// The last block that was skipped because the ledger had it.
     passed: Option<Link>,
-    /// Blocks up to this one were searched for own envelopes.
+    /// The last block that was searched for this node's envelopes.
     seen: BlockNumber,
     /// Index and term of the last entry whose block is durable.
     durable: (u64, u64),
-    /// The newest block at that entry, without metadata. The ledger may have later, fetched ones.
+    /// The newest block as of the `durable` entry, without metadata. The ledger may contain later blocks that were
+    /// fetched.
     durable_block: Bytes,
 }
 
 impl ApplyState {
-    pub(super) fn new(tip: &Tip, index: u64, term: u64) -> Self {
+    pub(super) fn new(tip: &Tip) -> Self {
         Self {
             queue: VecDeque::new(),
             queue_bytes: 0,
             open: VecDeque::new(),
             open_bytes: 0,
             awaited: None,
-            pulling: PullState::Idle,
-            pulled_for: None,
+            catch_up: CatchUp::default(),
             behind: None,
-            index,
-            term,
+            index: 0,
+            term: 0,
             tip: Link {
                 number: tip.number,
                 hash: tip.hash,
             },
             passed: None,
             seen: tip.number,
-            durable: (index, term),
+            durable: (0, 0),
             durable_block: tip.entry.clone(),
         }
     }
 
-    /// Sets the newest block at the applied entry, if it is not the ledger's tip.
-    pub(super) fn begin_with(&mut self, block: Bytes) {
-        self.durable_block = block;
+    /// Continues after `applied`. `block` is the newest block at that entry, if it is not the ledger's tip.
+    pub(super) fn resume(&mut self, applied: LogPosition, block: Option<Bytes>, item: Option<ApplyItem>) {
+        self.restart(applied.index, applied.term);
+        if let Some(block) = block {
+            self.durable_block = block;
+        }
+        self.queue.extend(item);
     }
 
-    /// Continues after the entries of a new log. The ledger's tip stays.
+    /// Resumes after the entries of a new log. The ledger's tip is unchanged.
     pub(super) fn restart(&mut self, index: u64, term: u64) {
         (self.index, self.term) = (index, term);
         self.durable = (index, term);
@@ -168,24 +159,25 @@ impl ApplyState {
         self.backlog() >= most
     }
 
-    /// Number of blocks that are known to be committed and not durable here.
+    /// Returns the number of blocks known to be committed but not yet durable locally.
     pub(super) fn behind(&self) -> u64 {
         let queued = self.queue.iter().filter(|item| item.is_block()).count() + self.open.len();
-        let snapshot = self.pulled_for.as_ref().map(|checkpoint| checkpoint.block_number);
+        let snapshot = self.catch_up.snapshot().map(|checkpoint| checkpoint.block_number);
         let pulled = snapshot
             .max(self.behind)
             .map_or(0, |number| number.0.saturating_sub(self.tip.number.0));
         (queued as u64).max(pulled)
     }
 
-    /// True while there are committed blocks that are not durable here.
+    /// Returns true if any committed block is not yet durable locally.
     pub(super) fn has_more_blocks(&self) -> bool {
         !self.open.is_empty() || self.queue.iter().any(ApplyItem::is_block)
     }
 
-    /// True while a config block is written or blocks are fetched: the config in force is behind the tip.
+    /// True while a config block is being written or blocks are being fetched, so that the applied config may lag
+    /// behind the tip.
     pub(super) fn is_held(&self) -> bool {
-        self.awaited.is_some() || self.pulling != PullState::Idle
+        self.awaited.is_some() || self.is_pulling()
     }
 
     /// True while a config block is being written.
@@ -194,12 +186,12 @@ impl ApplyState {
     }
 
     pub(super) fn is_pulling(&self) -> bool {
-        self.pulling != PullState::Idle
+        self.catch_up.is_active()
     }
 
-    /// True while a snapshot is not applied.
+    /// Returns true while a snapshot is waiting to be applied.
     pub(super) fn has_snapshot(&self) -> bool {
-        self.pulled_for.is_some()
+        self.catch_up.snapshot().is_some()
             || self
                 .queue
                 .iter()
@@ -210,7 +202,7 @@ impl ApplyState {
         self.open.is_empty() && self.queue.is_empty()
     }
 
-    /// True while the ledger is being written to, also by fetching.
+    /// Returns true while blocks are being written to the ledger, including fetched blocks.
     pub(super) fn is_busy(&self) -> bool {
         !self.open.is_empty() || self.is_pulling()
     }
@@ -228,7 +220,7 @@ impl ApplyState {
         self.behind = Some(through);
     }
 
-    /// The newest block that others have and the ledger lacks, once no write is open.
+    /// Takes the number of the newest block to fetch, once no write is in flight.
     pub(super) fn take_behind(&mut self) -> Option<BlockNumber> {
         if !self.open.is_empty() || self.is_held() {
             return None;
@@ -245,7 +237,7 @@ impl ApplyState {
         self.passed = None;
     }
 
-    /// The last block that was searched for own envelopes.
+    /// Returns the last block that was searched for this node's envelopes.
     pub(super) fn seen(&self) -> BlockNumber {
         self.seen
     }
@@ -268,7 +260,7 @@ impl ApplyState {
     }
 
     /// The next item that may be applied now.
-    fn next(&mut self) -> Option<ApplyItem> {
+    pub(super) fn next(&mut self) -> Option<ApplyItem> {
         let is_room = self.open.len() < WRITES_OPEN_MAX && self.open_bytes < BYTES_OPEN_MAX;
         let is_free = self.open.is_empty();
         let may = |item: &ApplyItem| match item {
@@ -285,19 +277,19 @@ impl ApplyState {
         item
     }
 
-    fn pass(&mut self, index: u64, term: u64) {
+    pub(super) fn pass(&mut self, index: u64, term: u64) {
         (self.index, self.term) = (index, term);
         if self.open.is_empty() {
             self.durable = (index, term);
         }
     }
 
-    /// Removes the oldest open write, which is durable.
-    fn close(&mut self, number: BlockNumber, is_config: bool) -> OpenWrite {
+    /// Removes the oldest in-flight write after it has become durable.
+    pub(super) fn close(&mut self, number: BlockNumber, is_config: bool) -> OpenWrite {
         let open = self.open.pop_front();
         let awaits = self.open.is_empty() && self.awaited.is_some();
         let Some(open) = open.filter(|open| open.number == number && awaits == is_config) else {
-            unreachable!("block {} was reported, and another is awaited", number.0);
+            unreachable!("unexpected write completion for block {}", number.0);
         };
         self.open_bytes -= open.entry.len();
         self.durable = if self.open.is_empty() {
@@ -307,5 +299,19 @@ impl ApplyState {
         };
         self.durable_block = open.entry.clone();
         open
+    }
+
+    /// Removes the in-flight write of a config block, and updates `members` to that config.
+    pub(super) fn close_config(&mut self, number: BlockNumber, members: &mut Membership) -> OpenWrite {
+        let open = self.close(number, true);
+        if let Some(awaited) = self.awaited.take() {
+            *members = awaited;
+        }
+        open
+    }
+
+    /// Drops all in-flight writes and returns their tickets.
+    pub(super) fn abandon(&mut self) -> Vec<TicketId> {
+        self.open.drain(..).flat_map(|open| open.tickets).collect()
     }
 }

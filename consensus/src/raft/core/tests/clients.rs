@@ -1,4 +1,4 @@
-//! What clients and other nodes send, and what came of it.
+//! Helpers that submit envelopes and inspect the results.
 
 use protos::block::{self, header_hash};
 use protos::wire::etcdraft::{BlockMetadata, Consenter};
@@ -10,14 +10,13 @@ use crate::chain::{Submission, SubmissionKind};
 use crate::testing::{self, normal};
 
 impl World {
-    /// The stream for envelopes from one node to another was made anew.
+    /// Reports that the submit stream from one node to another was reopened.
     pub(super) fn open_stream(&mut self, from: u64, to: u64, takes_marks: bool) {
         let to = ConsenterId(to);
         self.step(from, Event::SubmitStreamOpened { to, takes_marks });
     }
 
-    /// An envelope of that name arrives from another node, with a mark of that term and number by whoever the sender takes
-    /// itself for.
+    /// Delivers a forwarded envelope, optionally marked with a term, a number and the sender's claimed id.
     pub(super) fn forward(&mut self, (from, to): (u64, u64), name: &str, mark: Option<(u64, u64, u64)>) {
         let message = ClusterMessage::Submit {
             envelope: testing::envelope(name, 50),
@@ -33,7 +32,7 @@ impl World {
         self.step(to, Event::Received { from, message });
     }
 
-    /// Submits an envelope of that name; its ticket.
+    /// Submits a named envelope and returns its ticket.
     pub(super) fn submit(&mut self, id: u64, name: &str) -> u64 {
         let sequence = self.nodes[&id].config.sequence.0;
         self.submit_as(id, normal(name, 100, sequence))
@@ -53,7 +52,7 @@ impl World {
         ticket
     }
 
-    /// Submits an envelope of that many bytes and lets it be ordered.
+    /// Submits an envelope of the given size and waits for it to be ordered.
     pub(super) fn order_large(&mut self, id: u64, name: &str, bytes: usize) {
         let sequence = self.nodes[&id].config.sequence.0;
         self.submit_as(id, normal(name, bytes, sequence));
@@ -71,7 +70,7 @@ impl World {
         self.submit_as(id, submission)
     }
 
-    pub(super) fn told(&self, id: u64, ticket: u64) -> Option<Outcome> {
+    pub(super) fn ticket_outcome(&self, id: u64, ticket: u64) -> Option<Outcome> {
         self.nodes[&id].told.get(&ticket).cloned()
     }
 
@@ -99,7 +98,7 @@ impl World {
         self.nodes[&id].ledger.last().unwrap().1.clone()
     }
 
-    /// All ledgers are prefixes of the longest, and each links.
+    /// Asserts that every ledger is a hash-linked prefix of the longest.
     pub(super) fn assert_no_fork(&self) {
         let longest = self.nodes.values().max_by_key(|node| node.ledger.len()).unwrap();
         for node in self.nodes.values() {

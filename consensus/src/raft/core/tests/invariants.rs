@@ -1,4 +1,4 @@
-//! Rules that a running member checks.
+//! Tests of the runtime invariant checks.
 
 use super::*;
 use crate::raft::core::invariants::{Invariants, ObservedState};
@@ -14,7 +14,7 @@ fn observed(term: u64, vote: u64, commit: u64, leader: u64) -> ObservedState {
 }
 
 #[test]
-fn each_broken_rule_is_told() {
+fn each_invariant_violation_is_reported() {
     let good = [
         observed(2, 0, 5, 0),
         observed(2, 1, 5, 0),
@@ -23,26 +23,26 @@ fn each_broken_rule_is_told() {
     ];
     let next = observed(3, 2, 6, 1);
     for (bad, text) in [
-        (observed(1, 1, 6, 3), "the term goes back from 2 to 1"),
-        (observed(2, 2, 6, 3), "votes for 1 and for 2 in term 2"),
-        (observed(2, 1, 6, 1), "3 and 1 lead in term 2"),
-        (observed(2, 1, 5, 3), "entry 6 was committed, now only 5 is"),
+        (observed(1, 1, 6, 3), "the term decreased from 2 to 1"),
+        (observed(2, 2, 6, 3), "voted for both 1 and 2 in term 2"),
+        (observed(2, 1, 6, 1), "both 3 and 1 are leaders in term 2"),
+        (observed(2, 1, 5, 3), "the commit index decreased from 6 to 5"),
         (
             observed(2, 1, 10, 3),
-            "entry 4 is applied, 10 committed, and 9 the last one",
+            "indexes are out of order: applied 4, commit 10, last 9",
         ),
     ] {
         let mut invariants = Invariants::default();
         for now in good {
             assert_eq!(invariants.check(now), Ok(()));
         }
-        assert_eq!(invariants.check(bad), Err(text.to_owned()));
+        assert_eq!(invariants.check(bad).unwrap_err().to_string(), text);
         assert_eq!(invariants.check(next), Ok(()));
     }
 }
 
 #[test]
-fn a_member_that_breaks_a_rule_ends_before_it_says_anything_more() {
+fn invariant_violation_stops_member_before_sending() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let waiting = world.submit(leader, "a");
@@ -55,9 +55,9 @@ fn a_member_that_breaks_a_rule_ends_before_it_says_anything_more() {
     world.wire.clear();
     world.tick(1);
     let Some(Action::Broken { reason }) = &world.nodes[&leader].ended else {
-        panic!("it goes on");
+        panic!("the member is still running");
     };
-    assert!(reason.starts_with("the term goes back from 1000 to "), "{reason}");
-    assert!(matches!(world.told(leader, waiting), Some(Err(_))));
+    assert!(reason.starts_with("the term decreased from 1000 to "), "{reason}");
+    assert!(matches!(world.ticket_outcome(leader, waiting), Some(Err(_))));
     assert!(!world.wire.iter().any(|(from, ..)| *from == leader));
 }

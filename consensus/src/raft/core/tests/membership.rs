@@ -11,7 +11,7 @@ fn a_member_is_added_and_catches_up() {
     world.tick(1);
     let ticket = world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(3);
-    assert_eq!(world.told(1, ticket), Some(Ok(BlockNumber(2))));
+    assert_eq!(world.ticket_outcome(1, ticket), Some(Ok(BlockNumber(2))));
     assert_eq!(world.metadata(1).consenter_ids, [1, 2, 3, 4]);
     assert_eq!(world.metadata(1).next_consenter_id, 5);
     assert_eq!(voters(&world, 1), [1, 2, 3, 4]);
@@ -22,12 +22,12 @@ fn a_member_is_added_and_catches_up() {
     world.submit(4, "b");
     world.tick(3);
     assert_eq!(world.names(4), [vec!["a"], vec!["config"], vec!["b"]]);
-    assert_eq!(world.core(4).voting.status, VotingStatus::Voter);
+    assert_eq!(world.core(4).voting.status(), VotingStatus::Voter);
     world.assert_no_fork();
 }
 
 #[test]
-fn a_config_block_that_writes_the_consensus_type_carries_the_raft_index_before_it() {
+fn consensus_type_update_carries_previous_raft_index() {
     let mut world = World::running(&[1, 2, 3]);
     world.submit(1, "a");
     world.tick(1);
@@ -42,14 +42,14 @@ fn a_config_block_that_writes_the_consensus_type_carries_the_raft_index_before_i
 }
 
 #[test]
-fn a_member_is_removed_and_the_chain_on_it_ends() {
+fn removed_member_stops_its_chain() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let gone = world.follower();
     let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != gone).collect();
     let ticket = world.reconfigure(gone, consenters(&rest), "remove");
     world.tick(3);
-    assert_eq!(world.told(gone, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(gone, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&gone].ended, Some(Action::End(Ended::NotMember)));
     assert_eq!(voters(&world, leader), rest);
     assert_eq!(world.metadata(leader).consenter_ids, rest);
@@ -60,13 +60,13 @@ fn a_member_is_removed_and_the_chain_on_it_ends() {
 }
 
 #[test]
-fn a_leader_hands_over_before_it_is_removed() {
+fn leader_transfers_leadership_before_its_removal() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     let ticket = world.reconfigure(leader, consenters(&rest), "remove");
     world.tick(5);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&leader].ended, Some(Action::End(Ended::NotMember)));
     world.crash(leader);
     assert!(rest.contains(&world.elect()));
@@ -85,7 +85,7 @@ fn a_rotated_certificate_keeps_the_id_and_changes_no_voters() {
     let follower = world.follower();
     let ticket = world.reconfigure(follower, list, "rotate");
     world.tick(4);
-    assert_eq!(world.told(follower, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(follower, ticket), Some(Ok(BlockNumber(1))));
     assert_ne!(world.leader(), Some(leader), "it transferred leadership first");
     assert_eq!(world.metadata(leader).consenter_ids, [1, 2, 3]);
     assert_eq!(world.metadata(leader).next_consenter_id, 4);
@@ -99,22 +99,22 @@ fn a_rotated_certificate_keeps_the_id_and_changes_no_voters() {
 }
 
 #[test]
-fn a_lone_member_orders_its_own_rotation() {
+fn single_member_orders_its_own_certificate_rotation() {
     let mut world = World::running(&[1]);
     let mut list = consenters(&[1]);
     list[0].client_tls_cert = "renewed".into();
     let ticket = world.reconfigure(1, list, "rotate");
     world.tick(1);
-    assert_eq!(world.told(1, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(1, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.nodes[&1].ended, Some(Action::End(Ended::NotMember)));
 }
 
 #[test]
-fn one_member_grows_to_two_while_the_second_is_not_up() {
+fn single_member_adds_second_member_that_is_down() {
     let mut world = World::running(&[1]);
     let ticket = world.reconfigure(1, consenters(&[1, 2]), "add 2");
     world.tick(1);
-    assert_eq!(world.told(1, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(1, ticket), Some(Ok(BlockNumber(1))));
     world.tick(3 * ELECTION);
     assert_eq!(world.leader(), None);
     assert!(world.nodes[&1].notices.contains(&Notice::NoLeader { members: 2 }));
@@ -128,7 +128,7 @@ fn one_member_grows_to_two_while_the_second_is_not_up() {
 }
 
 #[test]
-fn a_new_leader_finishes_a_change_of_members() {
+fn new_leader_completes_pending_membership_change() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
@@ -148,7 +148,7 @@ fn a_new_leader_finishes_a_change_of_members() {
 }
 
 #[test]
-fn what_the_config_made_invalid_is_dropped_and_its_owner_says_so() {
+fn invalidated_envelope_is_dropped_and_reported_by_owner() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.cut.insert((follower, leader));
@@ -157,19 +157,20 @@ fn what_the_config_made_invalid_is_dropped_and_its_owner_says_so() {
     world.cut.clear();
     let ticket = world.reconfigure(leader, consenters(&[1, 2, 3]), "same");
     world.tick(2);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     let reason = "bad is refused".to_owned();
     assert_eq!(
-        world.told(follower, late),
+        world.ticket_outcome(follower, late),
         Some(Err(TicketError::Dropped { reason }))
     );
     world.tick(3 * ELECTION);
     assert_eq!(world.names(leader), [["config"]]);
 }
 
-/// Leader and owner need not agree on who is alive: what one of them drops, the other would wait for.
+/// The leader and the owner may disagree on member liveness. If one dropped the update, the other would keep waiting
+/// for it.
 #[test]
-fn an_update_that_was_taken_in_is_not_dropped_for_who_is_alive_when_the_config_has_moved_on() {
+fn revalidating_accepted_update_ignores_member_liveness() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, gone) = (world.leader().unwrap(), world.follower());
     let owner = 6 - leader - gone;
@@ -179,12 +180,12 @@ fn an_update_that_was_taken_in_is_not_dropped_for_who_is_alive_when_the_config_h
     let tickets = ["first", "second"].map(|name| world.reconfigure(owner, consenters(&[1, 2, 3]), name));
     world.tick(3);
     for (ticket, number) in tickets.into_iter().zip(1..) {
-        assert_eq!(world.told(owner, ticket), Some(Ok(BlockNumber(number))));
+        assert_eq!(world.ticket_outcome(owner, ticket), Some(Ok(BlockNumber(number))));
     }
 }
 
 #[test]
-fn a_message_to_a_newer_id_ends_the_chain() {
+fn message_addressed_to_newer_id_stops_chain() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let message = protos::wire::raftpb::Message {
@@ -207,7 +208,7 @@ fn a_message_to_a_newer_id_ends_the_chain() {
 }
 
 #[test]
-fn the_one_that_stays_of_two_goes_on_though_the_other_has_left() {
+fn remaining_member_of_two_continues_alone() {
     let mut world = World::running(&[1, 2]);
     let stays = world.leader().unwrap();
     let gone = world.follower();
@@ -229,9 +230,9 @@ fn the_one_that_stays_of_two_goes_on_though_the_other_has_left() {
     assert_eq!(world.names(stays), [["config"], ["a"]]);
 }
 
-/// The log of the one that stays has no entry by which raft let the other one go.
+/// The remaining member's log has no entry that removes the other voter.
 #[test]
-fn whoever_reads_the_log_of_the_one_that_stays_of_two_counts_on_the_same_voters() {
+fn log_of_remaining_member_yields_consistent_voters() {
     let mut world = World::running(&[1, 2]);
     let (stays, gone) = (world.leader().unwrap(), world.follower());
     world.nodes.get_mut(&stays).unwrap().is_ledger_slow = true;
@@ -256,7 +257,7 @@ fn whoever_reads_the_log_of_the_one_that_stays_of_two_counts_on_the_same_voters(
 }
 
 #[test]
-fn a_newcomer_that_makes_the_members_even_votes_before_it_has_the_log() {
+fn new_member_of_even_cluster_votes_without_log() {
     let mut world = World::running(&[1, 2, 3]);
     world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(3);
@@ -269,7 +270,7 @@ fn a_newcomer_that_makes_the_members_even_votes_before_it_has_the_log() {
 }
 
 #[test]
-fn a_replaced_certificate_is_still_taken_until_its_owner_could_learn_of_it() {
+fn old_certificate_is_accepted_during_grace_period() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let mut list = consenters(&[1, 2, 3]);
@@ -288,15 +289,16 @@ fn a_replaced_certificate_is_still_taken_until_its_owner_could_learn_of_it() {
     assert_eq!(certificate(&world), "renewed");
 }
 
-/// For a moment it leads and hears nobody: neither can it transfer leadership, nor has it lost its majority yet.
+/// The leader briefly hears from no peer: it cannot transfer leadership, but has not yet lost its quorum.
 #[test]
-fn a_leader_that_is_to_remove_itself_waits_for_somebody_to_hand_over_to() {
+fn leader_removing_itself_waits_for_a_successor() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let others: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     world.cut.extend(others.iter().map(|other| (*other, leader)));
     let stays = consenters(&others);
-    while world.core(leader).recently_active().len() > 1 {
+    let active = |core: &RaftCore| core.tracker.recently_active(view!(core));
+    while active(world.core(leader)).len() > 1 {
         world.step(leader, Event::Tick);
     }
     assert_eq!(world.core(leader).status().leader, Some(ConsenterId(leader)));
@@ -308,9 +310,9 @@ fn a_leader_that_is_to_remove_itself_waits_for_somebody_to_hand_over_to() {
     world.assert_no_fork();
 }
 
-/// All lost power between the config block and the change of raft's voters, and the removed one does not come back.
+/// All nodes lose power between the config block and the voter change, and the removed member never returns.
 #[test]
-fn the_majority_that_the_config_has_left_goes_on_though_raft_waits_for_a_removed_member() {
+fn new_majority_continues_without_removed_voter() {
     let mut world = World::running(&[1, 2, 3, 4]);
     let leader = world.leader().unwrap();
     let gone = world.follower();

@@ -7,7 +7,7 @@ fn a_block_reaches_every_ledger_with_the_same_metadata() {
     let leader = world.leader().unwrap();
     let ticket = world.submit(leader, "a");
     world.tick(1);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     for id in [1, 2, 3] {
         assert_eq!(world.names(id), [["a"]]);
         let metadata = world.metadata(id);
@@ -17,19 +17,22 @@ fn a_block_reaches_every_ledger_with_the_same_metadata() {
 }
 
 #[test]
-fn what_a_follower_took_in_is_ordered_by_the_leader() {
+fn follower_submission_is_ordered_by_leader() {
     let mut world = World::running(&[1, 2, 3]);
     let follower = world.follower();
     let tickets: Vec<_> = ["a", "b", "c"].map(|name| world.submit(follower, name)).into();
     world.tick(2);
     assert_eq!(world.names(1), [["a"], ["b"], ["c"]]);
     for (ticket, number) in tickets.into_iter().zip(1..) {
-        assert_eq!(world.told(follower, ticket), Some(Ok(BlockNumber(number))));
+        assert_eq!(
+            world.ticket_outcome(follower, ticket),
+            Some(Ok(BlockNumber(number)))
+        );
     }
 }
 
 #[test]
-fn a_restarted_member_goes_on_where_it_stopped() {
+fn restarted_member_resumes_where_it_stopped() {
     let mut world = World::running(&[1, 2, 3]);
     for name in ["a", "b", "c"] {
         world.submit(1, name);
@@ -48,7 +51,7 @@ fn a_restarted_member_goes_on_where_it_stopped() {
 }
 
 #[test]
-fn all_members_killed_at_once_go_on() {
+fn cluster_recovers_after_all_members_crash() {
     let mut world = World::running(&[1, 2, 3]);
     world.submit(1, "a");
     world.tick(1);
@@ -65,7 +68,7 @@ fn all_members_killed_at_once_go_on() {
 }
 
 #[test]
-fn what_was_taken_in_survives_the_leader() {
+fn accepted_envelope_survives_leader_failure() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.cut.insert((follower, leader));
@@ -75,14 +78,14 @@ fn what_was_taken_in_survives_the_leader() {
     world.cut.clear();
     world.elect();
     world.tick(2);
-    assert_eq!(world.told(follower, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(follower, ticket), Some(Ok(BlockNumber(1))));
     world.start(leader).unwrap();
     world.tick(3);
     assert_eq!(world.names(leader), [["a"]]);
 }
 
 #[test]
-fn a_leader_that_stops_leading_hands_its_own_to_the_next() {
+fn deposed_leader_forwards_its_envelopes_to_successor() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     for other in [1, 2, 3] {
@@ -93,13 +96,13 @@ fn a_leader_that_stops_leading_hands_its_own_to_the_next() {
     world.cut.clear();
     world.elect();
     world.tick(3);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
     assert_eq!(world.names(1), [["a"]]);
     world.assert_no_fork();
 }
 
 #[test]
-fn nothing_is_ordered_twice_when_a_stream_is_made_anew() {
+fn reopened_stream_causes_no_duplicates() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     for name in ["a", "b", "c"] {
@@ -111,7 +114,7 @@ fn nothing_is_ordered_twice_when_a_stream_is_made_anew() {
 }
 
 #[test]
-fn what_a_broken_stream_lost_is_handed_again() {
+fn envelopes_lost_with_stream_are_resent() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let tickets = ["a", "b"].map(|name| {
@@ -126,12 +129,15 @@ fn what_a_broken_stream_lost_is_handed_again() {
     assert_eq!(world.names(leader), [[""; 0]; 0], "the gap is seen");
     world.tick(2 * ELECTION + 1);
     assert_eq!(world.names(leader), [["a"], ["b"], ["c"]]);
-    assert_eq!(world.told(follower, tickets[0]), Some(Ok(BlockNumber(1))));
-    assert_eq!(world.told(follower, late), Some(Ok(BlockNumber(3))));
+    assert_eq!(
+        world.ticket_outcome(follower, tickets[0]),
+        Some(Ok(BlockNumber(1)))
+    );
+    assert_eq!(world.ticket_outcome(follower, late), Some(Ok(BlockNumber(3))));
 }
 
 #[test]
-fn no_message_is_sent_before_what_it_hangs_on_is_durable() {
+fn messages_wait_for_their_writes_to_be_durable() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     let [slow, fast] = [1, 2, 3]
@@ -146,13 +152,13 @@ fn no_message_is_sent_before_what_it_hangs_on_is_durable() {
     let ticket = world.submit(leader, "a");
     world.tick(3);
     assert_eq!(
-        world.told(leader, ticket),
+        world.ticket_outcome(leader, ticket),
         None,
         "one log of three is no majority"
     );
     world.nodes.get_mut(&slow).unwrap().is_log_slow = false;
     world.tick(1);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
 }
 
 #[test]
@@ -164,17 +170,17 @@ fn a_leader_commits_with_the_others_while_its_own_disk_is_slow() {
     world.tick(2);
     assert_eq!(world.names(world.follower()), [["a"]]);
     assert_eq!(
-        world.told(leader, ticket),
+        world.ticket_outcome(leader, ticket),
         None,
         "it applies only what it has in its own log"
     );
     world.nodes.get_mut(&leader).unwrap().is_log_slow = false;
     world.tick(1);
-    assert_eq!(world.told(leader, ticket), Some(Ok(BlockNumber(1))));
+    assert_eq!(world.ticket_outcome(leader, ticket), Some(Ok(BlockNumber(1))));
 }
 
 #[test]
-fn only_a_member_among_others_lags_while_its_ledger_writes() {
+fn slow_ledger_counts_as_lag_only_in_a_cluster() {
     for (names, lag) in [(&[1][..], 0), (&[1, 2, 3], 1)] {
         let mut world = World::running(names);
         let leader = world.leader().unwrap();
@@ -187,7 +193,7 @@ fn only_a_member_among_others_lags_while_its_ledger_writes() {
 }
 
 #[test]
-fn the_timer_cuts_what_waits() {
+fn batch_timer_cuts_pending_envelopes() {
     let mut world = World::of(&[1]);
     world.batch = 10;
     world.nodes.clear();
@@ -202,7 +208,7 @@ fn the_timer_cuts_what_waits() {
 }
 
 #[test]
-fn an_idle_leader_that_is_told_so_cuts_at_once_and_gathers_while_a_block_is_in_flight() {
+fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
     let mut world = World::of(&[1, 2, 3]);
     (world.batch, world.cut_when_idle) = (3, true);
     world.start_all();
@@ -217,7 +223,7 @@ fn an_idle_leader_that_is_told_so_cuts_at_once_and_gathers_while_a_block_is_in_f
 }
 
 #[test]
-fn no_more_blocks_are_proposed_than_may_be_uncommitted() {
+fn proposals_respect_in_flight_block_limit() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     for other in [1, 2, 3] {
@@ -235,7 +241,7 @@ fn no_more_blocks_are_proposed_than_may_be_uncommitted() {
 }
 
 #[test]
-fn marks_of_other_terms_doubled_and_early_ones_are_dropped() {
+fn stale_duplicate_and_early_marks_are_dropped() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let term = world.core(leader).status().term;
@@ -252,9 +258,10 @@ fn marks_of_other_terms_doubled_and_early_ones_are_dropped() {
     assert_eq!(world.names(follower), [["first"], ["second"]]);
 }
 
-/// It was taken off the list and put back, and has not heard of it. Once it has, it forwards again what is in no block.
+/// The sender was removed and added again, but has not learned its new id yet. Once it has, it forwards its unordered
+/// envelopes again.
 #[test]
-fn nothing_is_taken_from_a_sender_that_does_not_know_its_own_id() {
+fn envelopes_with_stale_sender_id_are_ignored() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     let term = world.core(leader).status().term;
@@ -265,7 +272,7 @@ fn nothing_is_taken_from_a_sender_that_does_not_know_its_own_id() {
 }
 
 #[test]
-fn a_dropped_envelope_leaves_no_hole_in_the_numbers() {
+fn dropped_envelope_leaves_no_sequence_gap() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.cut.insert((follower, leader));
@@ -275,7 +282,7 @@ fn a_dropped_envelope_leaves_no_hole_in_the_numbers() {
     world.reconfigure(leader, consenters(&[1, 2, 3]), "same");
     world.tick(2);
     assert!(matches!(
-        world.told(follower, dropped),
+        world.ticket_outcome(follower, dropped),
         Some(Err(TicketError::Dropped { .. }))
     ));
     world.submit(follower, "a");
@@ -285,29 +292,35 @@ fn a_dropped_envelope_leaves_no_hole_in_the_numbers() {
 }
 
 #[test]
-fn an_envelope_is_not_found_in_a_block_from_before_it_was_handed() {
+fn envelope_does_not_match_block_from_before_forwarding() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     world.submit(leader, "a");
     world.tick(1);
     let again = world.submit(follower, "a");
     world.tick(1);
-    assert_eq!(world.told(follower, again), Some(Ok(BlockNumber(2))));
+    assert_eq!(world.ticket_outcome(follower, again), Some(Ok(BlockNumber(2))));
 }
 
 #[test]
-fn equal_envelopes_are_told_their_blocks_the_oldest_first() {
+fn identical_envelopes_resolve_oldest_first() {
     let mut world = World::running(&[1, 2, 3]);
     let follower = world.follower();
     let tickets = ["same", "same"].map(|name| world.submit(follower, name));
     world.tick(2);
     assert_eq!(world.names(follower), [["same"], ["same"]]);
-    assert_eq!(world.told(follower, tickets[0]), Some(Ok(BlockNumber(1))));
-    assert_eq!(world.told(follower, tickets[1]), Some(Ok(BlockNumber(2))));
+    assert_eq!(
+        world.ticket_outcome(follower, tickets[0]),
+        Some(Ok(BlockNumber(1)))
+    );
+    assert_eq!(
+        world.ticket_outcome(follower, tickets[1]),
+        Some(Ok(BlockNumber(2)))
+    );
 }
 
 #[test]
-fn what_no_leader_took_for_a_minute_is_given_up() {
+fn envelope_expires_after_a_minute_without_leader() {
     let mut world = World::running(&[1, 2, 3]);
     let leader = world.leader().unwrap();
     for other in [1, 2, 3] {
@@ -316,17 +329,17 @@ fn what_no_leader_took_for_a_minute_is_given_up() {
     world.tick(3 * ELECTION);
     let ticket = world.submit(leader, "a");
     world.tick(601);
-    let reason = "no leader accepted it within 60 seconds".to_owned();
+    let reason = "no leader accepted the envelope within 60 seconds".to_owned();
     assert_eq!(
-        world.told(leader, ticket),
+        world.ticket_outcome(leader, ticket),
         Some(Err(TicketError::Dropped { reason }))
     );
 }
 
-/// Two nodes are given equal envelopes. What one sees in a block need not have come from it, so the leader must not wait
-/// for that number.
+/// Two nodes receive identical envelopes. A node may find the other node's copy in a block, so the leader must not wait
+/// for that sequence number.
 #[test]
-fn a_leader_is_told_which_numbers_it_need_not_wait_for() {
+fn leader_is_notified_of_skipped_sequence_numbers() {
     let mut world = World::running(&[1, 2, 3]);
     let (leader, sender) = (world.leader().unwrap(), world.follower());
     world.cut.insert((sender, leader));
@@ -335,16 +348,20 @@ fn a_leader_is_told_which_numbers_it_need_not_wait_for() {
     world.cut.clear();
     world.submit(leader, "equal");
     world.run();
-    assert!(matches!(world.told(sender, equal), Some(Ok(_))));
-    assert_eq!(world.told(sender, after), None, "it was lost on its way");
+    assert!(matches!(world.ticket_outcome(sender, equal), Some(Ok(_))));
+    assert_eq!(
+        world.ticket_outcome(sender, after),
+        None,
+        "it was lost on its way"
+    );
     world.tick(3 * ELECTION);
-    assert!(matches!(world.told(sender, after), Some(Ok(_))));
+    assert!(matches!(world.ticket_outcome(sender, after), Some(Ok(_))));
     assert_eq!(world.names(sender).concat(), ["equal", "after"]);
     world.assert_no_fork();
 }
 
 #[test]
-fn less_waits_where_nobody_else_has_to_agree() {
+fn single_member_has_lower_pending_limit() {
     let taken_in = |members: &[u64]| {
         let mut world = World::running(members);
         let leader = world.leader().unwrap();
@@ -360,7 +377,7 @@ fn less_waits_where_nobody_else_has_to_agree() {
 }
 
 #[test]
-fn a_lone_member_with_a_slow_ledger_soon_takes_nothing_more() {
+fn single_member_with_slow_ledger_applies_backpressure() {
     let mut world = World::running(&[1]);
     world.nodes.get_mut(&1).unwrap().is_ledger_slow = true;
     let mut count = 0;

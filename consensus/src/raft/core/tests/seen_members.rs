@@ -1,7 +1,7 @@
 use super::*;
 use crate::raft::core::seen_members::SeenMembers;
 
-/// Members 1 to `members`; all but the last have ordered `a`, and the last one was never there.
+/// Creates members 1 to `members`. All but the last have ordered `a`; the last has never started.
 fn without_the_last(members: u64) -> World {
     let names: Vec<_> = (1..=members).collect();
     let mut world = World::of(&names);
@@ -15,25 +15,25 @@ fn without_the_last(members: u64) -> World {
     world
 }
 
-/// A node that has the genesis block, and nothing else any more.
+/// Resets a node to only the genesis block.
 fn wipe(world: &mut World, id: u64) {
     world.crash(id);
     world.join(id, &[1, 2, 3]);
 }
 
-/// A leader is there within two election timeouts, and orders what `id` takes in.
+/// Asserts that a leader is elected within two election timeouts and orders an envelope submitted to `id`.
 fn assert_orders_soon(world: &mut World, id: u64) {
     world.tick(2 * ELECTION);
     assert!(world.leader().is_some(), "{:?}", world.core(id).status());
     let ticket = world.submit(id, "after");
     world.tick(3);
-    assert!(matches!(world.told(id, ticket), Some(Ok(_))));
+    assert!(matches!(world.ticket_outcome(id, ticket), Some(Ok(_))));
     assert_eq!(world.names(id).last().unwrap(), &["after"]);
     world.assert_no_fork();
 }
 
 #[test]
-fn a_member_that_comes_for_the_first_time_helps_to_elect() {
+fn first_time_member_helps_elect_leader() {
     for (members, gone) in [(3, &[1][..]), (3, &[2]), (4, &[2]), (5, &[1, 2]), (5, &[2, 3])] {
         let mut world = without_the_last(members);
         for gone in gone {
@@ -49,7 +49,7 @@ fn a_member_that_comes_for_the_first_time_helps_to_elect() {
 }
 
 #[test]
-fn a_member_that_comes_for_the_first_time_helps_one_that_was_restarted() {
+fn first_time_member_helps_elect_restarted_member() {
     for stays in [1, 2] {
         let mut world = without_the_last(3);
         world.crash(1);
@@ -61,7 +61,7 @@ fn a_member_that_comes_for_the_first_time_helps_one_that_was_restarted() {
 }
 
 #[test]
-fn a_member_that_was_added_and_not_started_before_the_leader_went_helps_to_elect() {
+fn member_first_started_after_leader_loss_helps_elect() {
     let mut world = World::running(&[1, 2]);
     world.reconfigure(1, consenters(&[1, 2, 3]), "add 3");
     world.tick(2 * ELECTION);
@@ -73,9 +73,9 @@ fn a_member_that_was_added_and_not_started_before_the_leader_went_helps_to_elect
     assert_orders_soon(&mut world, 3);
 }
 
-/// Raft has four voters and needs three of them, while the config has three members.
+/// Raft still has four voters, so its quorum is three, although the config has only three members.
 #[test]
-fn a_newcomer_helps_to_elect_while_raft_has_not_let_a_removed_member_go() {
+fn new_member_votes_while_removed_voter_remains() {
     let mut world = World::running(&[1, 2, 3]);
     world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(2 * ELECTION);
@@ -94,9 +94,9 @@ fn a_newcomer_helps_to_elect_while_raft_has_not_let_a_removed_member_go() {
     assert_orders_soon(&mut world, 4);
 }
 
-/// It says how it would vote while it knows of four members, and is needed when it knows that there are three.
+/// The member answers a pre-vote while it knows of four members, and its vote is needed once it knows of three.
 #[test]
-fn a_newcomer_that_was_only_asked_how_it_would_vote_is_still_known_as_new() {
+fn pre_vote_response_keeps_member_new() {
     let mut world = World::running(&[1, 2, 3]);
     world.reconfigure(1, consenters(&[1, 2, 3, 4]), "add 4");
     world.tick(2 * ELECTION);
@@ -114,7 +114,7 @@ fn a_newcomer_that_was_only_asked_how_it_would_vote_is_still_known_as_new() {
     }
     world.start(other).unwrap();
     world.start(4).unwrap();
-    let is_asked = |world: &World| world.core(4).voting.status == VotingStatus::CommitUnknown;
+    let is_asked = |world: &World| world.core(4).voting.status() == VotingStatus::CommitUnknown;
     while !is_asked(&world) {
         world.tick(1);
     }
@@ -130,9 +130,10 @@ fn a_newcomer_that_was_only_asked_how_it_would_vote_is_still_known_as_new() {
     assert_orders_soon(&mut world, 4);
 }
 
-/// Or its log would seem to have lost what the ledger had before there was one.
+/// With a lower index, the member's log would appear to have lost blocks that were in the ledger before the log
+/// existed.
 #[test]
-fn a_newcomer_counts_from_what_its_ledger_has_where_the_leader_knows_of_less() {
+fn new_member_uses_ledger_index_above_leader_commit() {
     let mut world = World::running(&[1, 2]);
     let leader = world.leader().unwrap();
     for name in ["a", "b"] {
@@ -158,15 +159,15 @@ fn a_newcomer_counts_from_what_its_ledger_has_where_the_leader_knows_of_less() {
     };
     let from = ConsenterId(leader);
     world.step(3, Event::Received { from, message });
-    assert_eq!(world.core(3).voting.status, VotingStatus::CatchingUp(written));
+    assert_eq!(world.core(3).voting.status(), VotingStatus::CatchingUp(written));
 }
 
 #[test]
-fn a_member_that_a_new_leader_adds_at_once_is_known_as_new() {
+fn member_added_immediately_by_new_leader_counts_as_new() {
     let mut world = World::running(&[1, 2]);
     for id in [1, 2] {
         world.crash(id);
-        // An older program led before.
+        // The previous leader ran an older version.
         world.nodes.get_mut(&id).unwrap().log.taken_part = TakenPart::default();
         world.start(id).unwrap();
     }
@@ -181,7 +182,7 @@ fn a_member_that_a_new_leader_adds_at_once_is_known_as_new() {
 }
 
 #[test]
-fn a_newcomer_votes_for_the_next_leader_although_it_has_not_caught_up_with_the_first() {
+fn new_member_votes_for_next_leader_before_catching_up() {
     let mut world = without_the_last(3);
     for count in 0..30 {
         world.order_large(1, &format!("e{count}"), 1000);
@@ -189,29 +190,26 @@ fn a_newcomer_votes_for_the_next_leader_although_it_has_not_caught_up_with_the_f
     let leader = world.leader().unwrap();
     world.start(3).unwrap();
     for _ in 0..10_000 {
-        if matches!(world.core(3).voting.status, VotingStatus::CatchingUp(_)) {
+        if matches!(world.core(3).voting.status(), VotingStatus::CatchingUp(_)) {
             break;
         }
         if !world.sync(3) && !world.deliver() {
             world.step(leader, Event::Tick);
         }
     }
-    assert!(matches!(world.core(3).voting.status, VotingStatus::CatchingUp(_)));
+    assert!(matches!(
+        world.core(3).voting.status(),
+        VotingStatus::CatchingUp(_)
+    ));
     world.crash(leader);
     let other = world.nodes.get_mut(&(3 - leader)).unwrap();
-    other
-        .core
-        .as_mut()
-        .unwrap()
-        .voting
-        .seen_members
-        .see(ConsenterId(3));
+    other.core.as_mut().unwrap().seen.see(ConsenterId(3));
     world.tick(3 * ELECTION);
     assert_orders_soon(&mut world, 3);
 }
 
 #[test]
-fn a_member_that_lost_everything_gets_no_leader_elected_and_says_what_to_do() {
+fn wiped_member_refuses_vote_and_reports_remedy() {
     let mut world = World::running(&[1, 2, 3]);
     world.submit(1, "a");
     world.tick(2 * ELECTION);
@@ -255,13 +253,14 @@ fn wiped_member_cannot_undo_committed_block() {
     world.order_large(wiped, "a", 100_000);
     world.tick(2);
 
-    // The leader commits block 2 with `holder`, and tells its client. It loses its disk before it tells `holder`.
+    // The leader commits block 2 with `holder` and acknowledges it to the client, then loses its disk before notifying
+    // `holder`.
     let ticket = world.submit_as(wiped, crate::testing::normal("acknowledged", 100_000, 0));
     while world.sync(wiped) {}
     while world.deliver() {}
     world.cut.insert((wiped, holder));
     world.run();
-    assert_eq!(world.told(wiped, ticket), Some(Ok(BlockNumber(2))));
+    assert_eq!(world.ticket_outcome(wiped, ticket), Some(Ok(BlockNumber(2))));
     wipe(&mut world, wiped);
     world.cut.clear();
 
@@ -277,7 +276,7 @@ fn wiped_member_cannot_undo_committed_block() {
     assert!(world.core(holder).leads());
     world.cut_off(behind);
 
-    // The wiped member joins again with the genesis block. `holder` crashes once that has block 1.
+    // The wiped member rejoins with the genesis block. `holder` crashes once the wiped member has block 1.
     world.start(wiped).unwrap();
     while world.names(wiped).is_empty() {
         let works = [wiped, holder]
@@ -302,9 +301,9 @@ fn wiped_member_cannot_undo_committed_block() {
     }
 }
 
-/// 7f6f75e keeps no such record, and goes on in later terms.
+/// Version 7f6f75e does not keep this record, but advances the term.
 #[test]
-fn a_candidate_that_does_not_know_who_took_part_claims_nothing() {
+fn candidate_without_participant_record_claims_no_new_members() {
     for forgets in [
         |log: &mut LogState| log.taken_part = TakenPart::default(),
         |log: &mut LogState| log.hard_state.term += 1,
@@ -320,9 +319,9 @@ fn a_candidate_that_does_not_know_who_took_part_claims_nothing() {
     }
 }
 
-/// What the wiped member helped to commit is on one of the others alone.
+/// Only one other member has the entry that the wiped member helped to commit.
 #[test]
-fn one_that_was_away_is_not_elected_by_a_wiped_member_it_never_knew_while_another_is_up() {
+fn wiped_member_does_not_elect_absent_member_while_another_runs() {
     for away in [1, 2] {
         let mut world = without_the_last(3);
         let stays = 3 - away;
@@ -359,14 +358,14 @@ fn wiped_member_ignores_genesis_member_count() {
         }
         world.tick(2 * ELECTION);
 
-        // 1 and 3 order a block while 2 is down.
+        // Members 1 and 3 order a block while member 2 is down.
         world.crash(2);
         world.elect();
         let ticket = world.submit(1, "acknowledged");
         world.tick(2 * ELECTION);
-        assert!(matches!(world.told(1, ticket), Some(Ok(_))));
+        assert!(matches!(world.ticket_outcome(1, ticket), Some(Ok(_))));
 
-        // 3 is down. 1 has a new disk, and joins with the genesis block. 2 comes back.
+        // Member 3 is down. Member 1 has a new disk and joins with the genesis block. Member 2 restarts.
         world.crash(3);
         world.crash(1);
         world.join(1, first);
@@ -386,7 +385,7 @@ fn wiped_member_ignores_genesis_member_count() {
 }
 
 #[test]
-fn ids_that_were_seen_outlive_a_restart_and_a_flood_ends_in_knowing_nothing() {
+fn seen_ids_survive_restart_and_reset_on_overflow() {
     let mut world = World::running(&[1, 2, 3]);
     world.tick(2 * ELECTION);
     for id in [1, 2, 3] {

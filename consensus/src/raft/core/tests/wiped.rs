@@ -3,13 +3,13 @@
 use super::*;
 use crate::raft::core::seen_members::SeenMembers;
 
-/// Only the genesis block of `genesis` is left on `id`.
+/// Resets node `id` to the genesis block of the members in `genesis`.
 fn wipe(world: &mut World, id: u64, genesis: &[u64]) {
     world.crash(id);
     world.join(id, genesis);
 }
 
-/// Adds member `id` to the members below it, and starts it.
+/// Adds member `id` to the cluster of all lower ids, and starts it.
 fn grow(world: &mut World, id: u64) {
     let leader = world.elect();
     let members: Vec<_> = (1..=id).collect();
@@ -21,7 +21,7 @@ fn grow(world: &mut World, id: u64) {
     world.tick(2 * ELECTION);
 }
 
-/// Members 1 to 3, of which 1 and 2 are replaced by 4 and 5.
+/// Returns a cluster of members 1 to 3 after 1 and 2 were replaced by 4 and 5.
 fn others_replaced() -> World {
     let mut world = World::running(&[1, 2, 3]);
     grow(&mut world, 4);
@@ -75,7 +75,7 @@ fn log_of_later_id_survives_catching_up() {
     assert_eq!(world.nodes[&3].log, log);
 }
 
-/// A heartbeat of `from`, which calls itself `claimed`.
+/// Delivers a heartbeat from `from` with the sender id `claimed`.
 fn heartbeat_as(world: &mut World, (from, claimed): (u64, u64), to: u64) {
     let mut heartbeat = protos::wire::raftpb::Message {
         from: claimed,
@@ -206,7 +206,7 @@ fn wiped_member_refuses_candidate_with_unapplied_member_change() {
     world.tick(2);
     let ticket = world.submit(wiped, "acknowledged");
     world.tick(2);
-    assert!(matches!(world.told(wiped, ticket), Some(Ok(_))));
+    assert!(matches!(world.ticket_outcome(wiped, ticket), Some(Ok(_))));
 
     world.crash(holder);
     world.crash(4);
@@ -307,11 +307,12 @@ fn member_with_log_behind_ledger_does_not_campaign() {
     world.cut_off(behind);
     world.submit(leader, "a");
     world.tick(3 * ELECTION);
-    assert!(world.core(behind).may_campaign());
+    let may_campaign = |core: &RaftCore| core.voting.may_campaign(view!(core));
+    assert!(may_campaign(world.core(behind)));
     world.cut.clear();
     world.hear_of_config(behind, BlockNumber(1));
     world.run();
-    assert!(!world.core(behind).may_campaign());
+    assert!(!may_campaign(world.core(behind)));
     world.tick(3);
-    assert!(world.core(behind).may_campaign());
+    assert!(may_campaign(world.core(behind)));
 }

@@ -1,4 +1,5 @@
-//! Cores with logs and ledgers in memory and a wire between them. Nothing is random, nothing waits unless told to.
+//! A deterministic test cluster of cores with in-memory logs, ledgers and network. Operations are delayed only on
+//! request.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -14,10 +15,11 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope};
 
 pub(super) use super::super::*;
 use super::configs::{config_envelope, consenter, consenters};
+use crate::consenter::Members;
 use crate::support::{BatchConfig, RevalidateError};
 use crate::testing;
 use crate::ticket::TimerToken;
-pub(super) use crate::ticket::{TicketError, TicketId};
+pub(super) use crate::ticket::{Outcome, TicketError, TicketId};
 use crate::transport::Peer;
 pub(super) use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
 pub(super) use crate::wal::LogWrite;
@@ -27,10 +29,10 @@ pub(super) use crate::wal::{LogState, TakenPart};
 
 /// Ticks of an election timeout.
 pub(super) const ELECTION: u64 = 10;
-/// Without a leader for so long, a member asks whether it was removed.
+/// Leaderless time after which a member checks whether it was removed.
 const SUSPICION: Duration = Duration::from_mins(10);
 
-/// One node: a core while it runs, and what survives it.
+/// A node's running core, if any, and its durable state.
 pub(super) struct TestNode {
     pub(super) core: Option<RaftCore>,
     pub(super) log: LogState,
@@ -48,13 +50,13 @@ pub(super) struct TestNode {
     pub(super) is_ledger_slow: bool,
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) asks: bool,
-    /// It asks what became of the channel, of which it knows this block 1.
+    /// Pending query whether the channel with this block 1 still exists.
     pub(super) asks_about: Option<Hash>,
-    /// It asks for the newest config of others.
+    /// Whether a query for the newest config is pending.
     pub(super) asks_for_config: bool,
-    /// It asks for the height of this candidate.
+    /// Pending query for this candidate's height.
     pub(super) asks_candidate: Option<Candidate>,
-    /// With whom it wanted its ledger compared.
+    /// Members with which the node requested a ledger comparison.
     pub(super) compared: Vec<u64>,
     pub(super) peers: Vec<Peer>,
     runs: u64,
@@ -64,18 +66,18 @@ pub(super) struct TestNode {
 pub(super) struct World {
     pub(super) nodes: BTreeMap<u64, TestNode>,
     pub(super) wire: VecDeque<(u64, u64, MessageKind, ClusterMessage)>,
-    /// Pairs that do not hear each other.
+    /// Disconnected pairs of nodes.
     pub(super) cut: BTreeSet<(u64, u64)>,
     pub(super) genesis: Block,
     pub(super) batch: u32,
     pub(super) cut_when_idle: bool,
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
-    /// Nodes that show the certificate of another one's name.
+    /// Nodes that present another node's certificate.
     pub(super) shows: BTreeMap<u64, u64>,
 }
 
-/// The checks in force: what begins with `bad` is refused, and any config while a member is not alive.
+/// Validation rules that reject names beginning with `bad`, and any config while a member is down.
 struct Rules(ConfigSeq);
 
 impl Revalidate for Rules {
@@ -102,7 +104,7 @@ impl Revalidate for Rules {
 }
 
 impl World {
-    /// A new channel of these members, none of them running.
+    /// Creates a channel with these members, without starting them.
     pub(super) fn of(names: &[u64]) -> Self {
         let genesis = block::next(
             BlockNumber(0),
@@ -126,7 +128,7 @@ impl World {
         world
     }
 
-    /// A channel that runs: a leader is elected.
+    /// Creates a running channel with an elected leader.
     pub(super) fn running(names: &[u64]) -> Self {
         let mut world = Self::of(names);
         world.start_all();
@@ -134,7 +136,7 @@ impl World {
         world
     }
 
-    /// A node with the genesis block alone.
+    /// Adds a node that has only the genesis block.
     pub(super) fn join(&mut self, id: u64, names: &[u64]) {
         let metadata = BlockMetadata {
             consenter_ids: (1..=names.len() as u64).collect(),
@@ -167,7 +169,7 @@ impl World {
         self.nodes.insert(id, node);
     }
 
-    /// A node that pulled the blocks of another and has no log.
+    /// Adds a node that has the blocks of `source` but no log.
     pub(super) fn join_behind(&mut self, id: u64, source: u64) {
         self.join(id, &[id]);
         let (ledger, config) = (
@@ -178,7 +180,7 @@ impl World {
         (node.ledger, node.config) = (ledger, config);
     }
 
-    /// A config as a node has it.
+    /// Builds a config as seen by node `id`.
     pub(super) fn config(&self, id: u64, consenters: Vec<Consenter>, sequence: u64) -> ConfigInForce {
         let shown = consenter(self.shows.get(&id).copied().unwrap_or(id)).client_tls_cert;
         ConfigInForce {
@@ -208,7 +210,7 @@ impl World {
         self.run();
     }
 
-    /// Starts a core over what is durable.
+    /// Starts a core from the node's durable state.
     pub(super) fn start(&mut self, id: u64) -> Result<(), OpenError> {
         let mut config = self.nodes[&id].config.clone();
         let fresh = self.config(id, config.consenters.clone(), config.sequence.0);
@@ -237,7 +239,7 @@ impl World {
         Ok(())
     }
 
-    /// Stops a core where it stands: what is not durable is gone.
+    /// Stops a core abruptly, discarding state that is not durable.
     pub(super) fn crash(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.core = None;
@@ -248,13 +250,16 @@ impl World {
         self.wire.retain(|(from, to, ..)| *from != id && *to != id);
     }
 
-    /// A core is told to end, and not waited for: disks are, and what is in no block is left. Tells how many envelopes
-    /// that are.
+    /// Halts a core without waiting for ordering, flushes its writes and saves pending envelopes. Returns their number.
     pub(super) fn leave(&mut self, id: u64) -> usize {
         self.halt(id);
         let node = self.nodes.get_mut(&id).unwrap();
         assert_eq!(node.ended, None);
-        let write = node.core.as_ref().unwrap().save_pending(Vec::new()).unwrap();
+        let core = node.core.as_ref().unwrap();
+        let write = core
+            .forwarding
+            .save(view!(core), &core.pending, Vec::new())
+            .unwrap();
         for (_, write) in node.log_writes.drain(..) {
             node.log.apply(&write);
         }
@@ -267,13 +272,13 @@ impl World {
         self.nodes[&id].log.saved.waiting()
     }
 
-    /// A core is told to end, and has everything already.
+    /// Halts a core that has received all its submissions.
     pub(super) fn halt(&mut self, id: u64) {
         self.step(id, Event::Halt);
         self.step(id, Event::AllSubmitted);
     }
 
-    /// A member without a leader hears that others have this config block, and that it is still in it.
+    /// Reports to a leaderless member that the others have this config block, which still lists the member.
     pub(super) fn hear_of_config(&mut self, id: u64, number: BlockNumber) {
         assert_eq!(self.core(id).status().leader, None);
         let lists_this_node = Ok(true);
@@ -284,7 +289,7 @@ impl World {
         self.step(id, newest);
     }
 
-    /// Nothing passes between a node and the others any more, in either direction.
+    /// Partitions a node from all other nodes, in both directions.
     pub(super) fn cut_off(&mut self, id: u64) {
         let others: Vec<_> = self.nodes.keys().copied().filter(|other| *other != id).collect();
         for other in others {
@@ -305,14 +310,14 @@ impl World {
         self.carry_out(id, actions);
     }
 
-    /// The channel is removed from a node, and joined again there with its genesis block.
+    /// Removes the channel from a node, then rejoins it with the genesis block.
     pub(super) fn rejoin(&mut self, id: u64) {
         self.remove(id);
         self.start(id).unwrap();
         self.run();
     }
 
-    /// The channel is removed from a node.
+    /// Removes the channel from a node.
     pub(super) fn remove(&mut self, id: u64) {
         self.crash(id);
         let node = self.nodes.get_mut(&id).unwrap();
@@ -342,7 +347,7 @@ impl World {
         }
     }
 
-    /// One tick for all, in which nothing is pulled by `id`.
+    /// Advances all nodes by one tick, without letting `id` fetch blocks.
     pub(super) fn tick_without_pulling(&mut self, id: u64) {
         let others: Vec<_> = self.nodes.keys().copied().collect();
         for other in &others {
@@ -356,7 +361,7 @@ impl World {
         }
     }
 
-    /// Time passes until all that run agree on a leader that is ready.
+    /// Advances time until all running nodes agree on a ready leader.
     pub(super) fn elect(&mut self) -> u64 {
         for _ in 0..20 * ELECTION {
             if let Some(leader) = self.leader() {
@@ -364,10 +369,10 @@ impl World {
             }
             self.tick(1);
         }
-        panic!("nobody leads");
+        panic!("no leader was elected");
     }
 
-    /// Whom all that run follow.
+    /// Returns the leader on which all running nodes agree.
     pub(super) fn leader(&self) -> Option<u64> {
         let running = self.nodes.values().filter_map(|node| node.core.as_ref());
         let said: BTreeSet<_> = running.map(|core| core.status().leader).collect();
@@ -377,7 +382,7 @@ impl World {
         }
     }
 
-    /// The batch timer of a node runs out.
+    /// Fires a node's batch timer.
     pub(super) fn fire(&mut self, id: u64) {
         let token = self.nodes.get_mut(&id).unwrap().timer.take().unwrap();
         self.step(id, Event::BatchTimerFired { token });

@@ -21,14 +21,14 @@ struct Members {
     first: Member,
     /// The real chain up to block 40.
     migrated: SignedChain,
-    /// Blocks 1 to 39 are of Raft, block 40 migrates, and blocks 41 and 42 are of BFT.
+    /// Blocks 1 to 39 are Raft blocks, block 40 migrates, and blocks 41 and 42 are BFT blocks.
     real: Vec<SealedBlock>,
-    /// Blocks of Raft that one member has made.
+    /// Raft blocks forged by one member.
     forged: Vec<SealedBlock>,
 }
 
 impl Members {
-    /// All serve the real chain.
+    /// Starts members that all serve the real chain.
     async fn start() -> Self {
         let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
         for _ in 0..4 {
@@ -99,7 +99,7 @@ async fn blocks_forged_under_the_raft_config_are_not_stored() {
 async fn block_with_one_signature_proves_no_fork_under_bft() {
     let members = Members::start().await;
     members.serve(0..1, &members.forged);
-    // Also for a member that has missed the migration.
+    // The same applies to a member that missed the migration.
     for height in [43, 20] {
         let source = ChannelSource::new(puller(), MemoryLedger::with_blocks(&members.real[..height]));
         assert_eq!(in_time(source.find_fork(members.first.clone())).await, None);

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `history` | the blocks from one orderer, each verified under the config before it |
 //! | `newest` | on a BFT channel, also the blocks by which a member recognises duplicates |
-//! | `proof` | why the tip is the channel's, although one orderer alone may have signed it |
+//! | `proof` | proves that the tip belongs to the channel, even if it has a single signature |
 
 mod history;
 mod newest;
@@ -30,31 +30,33 @@ use futures::{Stream, StreamExt as _};
 use protos::{BlockNumber, SealedBlock};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::error::{FetchError, ProofError};
 use super::{JoinBlock, LOGGER, genesis};
-use crate::cluster::NEXT;
 use crate::cluster::catchup::Puller;
 use crate::cluster::catchup::link::{Link, within};
 use crate::cluster::catchup::plan::SourceError;
 use crate::cluster::catchup::verifier::Anchor;
 
-/// Below the two minutes for which clients wait for the answer to a join.
+/// Shorter than the clients' two-minute join timeout.
 const TIME_MAX: Duration = Duration::from_secs(100);
-/// How long after the first answer those of other orderers are awaited, which may have more blocks.
+/// How long to wait after the first response for other orderers, which may have more blocks.
 const COMPARE_TIME: Duration = Duration::from_millis(500);
 
-/// What a ledger begins with.
+/// The initial blocks of a ledger.
 #[derive(Debug)]
 pub struct RecentBlocks {
-    /// Ascending: blocks 0 and 1, each config block with the one before it, and the tip; on a BFT channel also the newest blocks.
+    /// In ascending order: blocks 0 and 1, each config block and its predecessor, and the tip. On a BFT channel, the
+    /// newest blocks are included as well.
     pub blocks: Vec<SealedBlock>,
-    /// The config in force after the tip.
+    /// The config in effect after the tip.
     pub config: Arc<Bundle>,
     /// The orderer lacks some of the newest blocks of a BFT channel, so another one is preferred.
     lacks_newest: bool,
 }
 
 impl RecentBlocks {
-    /// The blocks that a pruned ledger stores singly, and the consecutive ones with which its first segment begins.
+    /// Splits the blocks into those that a pruned ledger stores individually and the consecutive run that starts its
+    /// first segment.
     pub fn split(&self) -> (&[SealedBlock], &[SealedBlock]) {
         if !Requirements::for_config(&self.config).rejects_duplicates {
             return (&self.blocks, &[]);
@@ -66,16 +68,16 @@ impl RecentBlocks {
     }
 }
 
-/// Fetches from the orderers that `join` lists. The tip is `at`, or else the newest block of one of them.
-///
-/// # Errors
-/// Why no block is proven, and what to do, for operators.
-pub async fn fetch(puller: Arc<Puller>, join: JoinBlock, at: Option<Anchor>) -> Result<RecentBlocks, String> {
+/// Fetches recent blocks from the orderers listed in `join`. The tip is `at` if specified, and otherwise the newest
+/// block of one of those orderers.
+pub async fn fetch(
+    puller: Arc<Puller>,
+    join: JoinBlock,
+    at: Option<Anchor>,
+) -> Result<RecentBlocks, FetchError> {
     if let Some(at) = at.filter(|at| at.number < join.number()) {
         let (at, join) = (at.number, join.number());
-        return Err(format!(
-            "block {at} is older than the join block {join}{NEXT}name a later block, or join with an earlier config block"
-        ));
+        return Err(FetchError::BeforeJoinBlock { at, join });
     }
     let channel = join.config().channel_id();
     let link = |endpoint| Link::new(Arc::clone(&puller), endpoint, channel.clone());
@@ -90,8 +92,8 @@ pub async fn fetch(puller: Arc<Puller>, join: JoinBlock, at: Option<Anchor>) -> 
     let searched = timeout(TIME_MAX, search.run(&links)).await;
     match (searched, search.incomplete.take()) {
         (Ok(Some(found)), _) | (_, Some(found)) => Ok(found),
-        (Ok(None), None) => Err(search.explain("no recent block is proven")),
-        (Err(_), None) => Err(search.explain(&format!("no recent block is proven within {TIME_MAX:?}"))),
+        (Ok(None), None) => Err(search.unproven(String::new())),
+        (Err(_), None) => Err(search.unproven(format!(" within {TIME_MAX:?}"))),
     }
 }
 
@@ -99,7 +101,7 @@ struct Search<'a> {
     puller: &'a Arc<Puller>,
     join: &'a JoinBlock,
     at: Option<Anchor>,
-    /// Each reason, with the orderers that were of no use for it.
+    /// The failed orderers, grouped by reason.
     troubles: BTreeMap<String, Vec<String>>,
     /// The best result that lacks some of the newest blocks. It is used if no orderer has them.
     incomplete: Option<RecentBlocks>,
@@ -108,10 +110,10 @@ struct Search<'a> {
 impl Search<'_> {
     async fn run(&mut self, links: &[Link]) -> Option<RecentBlocks> {
         let genesis = self.genesis(links).await?;
-        let ask = |place: usize| async move {
-            let link = &links[place];
+        let ask = |index: usize| async move {
+            let link = &links[index];
             (
-                place,
+                index,
                 within(link.pull_timeout(), link.newest())
                     .await
                     .map(|newest| newest.number()),
@@ -121,11 +123,11 @@ impl Search<'_> {
         while !asked.is_empty() {
             let mut answers = next_answers(&mut asked).await;
             answers.sort_by_key(|(_, newest)| Reverse(newest.as_ref().ok().copied()));
-            for (place, newest) in answers {
-                match self.try_source(&links[place], newest, &genesis).await {
+            for (index, newest) in answers {
+                match self.try_source(&links[index], newest, &genesis).await {
                     Ok(found) if found.lacks_newest => self.note_incomplete(found),
                     Ok(found) => return Some(found),
-                    Err(reason) => self.note(&links[place], reason),
+                    Err(error) => self.note(&links[index], &error),
                 }
             }
         }
@@ -139,8 +141,8 @@ impl Search<'_> {
         let channel = self.join.config().channel_id();
         let round = genesis::ask(links, channel, self.puller.limits().pull_timeout).await;
         if round.chosen.is_none() {
-            for (place, trouble) in round.troubles {
-                self.note(&links[place], trouble.to_string());
+            for (index, trouble) in round.troubles {
+                self.note(&links[index], &trouble.into());
             }
         }
         round.chosen.map(|genesis| genesis.block)
@@ -151,11 +153,11 @@ impl Search<'_> {
         link: &Link,
         newest: Result<BlockNumber, SourceError>,
         genesis: &SealedBlock,
-    ) -> Result<RecentBlocks, String> {
-        let newest = newest.map_err(|trouble| trouble.to_string())?;
+    ) -> Result<RecentBlocks, ProofError> {
+        let newest = newest?;
         let needed = self.at.map_or(self.join.number(), |at| at.number);
         if newest < needed {
-            return Err(format!("its newest block is {newest}, before block {needed}"));
+            return Err(ProofError::Behind { newest, needed });
         }
         let tip = self.at.map_or(newest, |at| at.number);
         let history = history::fetch(link, genesis, tip).await?;
@@ -164,13 +166,13 @@ impl Search<'_> {
             .iter()
             .any(|block| block.hash() == self.join.block().hash())
         {
-            return Err("the join block is not among its config blocks".to_owned());
+            return Err(ProofError::NoJoinBlock);
         }
         let proof = proof::prove(self.puller, &history, self.at).await?;
         tracing::info!(
             target: LOGGER,
             channel = %history.config.channel_id(),
-            "Block [{tip}] with hash {} is proven by {proof}; {} blocks were fetched from {}",
+            "Block [{tip}] with hash {} was verified using {proof}; {} blocks were fetched from {}",
             hex::encode(history.tip.hash()),
             history.blocks.len(),
             link.endpoint().address
@@ -187,29 +189,26 @@ impl Search<'_> {
         self.incomplete = known.max_by_key(|found| found.blocks.len());
     }
 
-    fn note(&mut self, link: &Link, reason: String) {
-        // The next join must not find a broken connection.
+    fn note(&mut self, link: &Link, error: &ProofError) {
+        // Do not leave a broken connection for the next join.
         link.reset();
         let address = link.endpoint().address.to_string();
-        self.troubles.entry(reason).or_default().push(address);
+        self.troubles.entry(error.to_string()).or_default().push(address);
     }
 
-    fn explain(&self, what: &str) -> String {
+    fn unproven(&self, mut report: String) -> FetchError {
         let troubles = self.troubles.iter();
-        let troubles = troubles.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", ")));
+        report.extend(troubles.map(|(reason, sources)| format!("; {}: {reason}", sources.join(", "))));
         let next = if self.at.is_some() {
-            "compare number and hash with a node that you trust"
+            "compare the block number and hash with a node that you trust"
         } else {
-            "start a majority of the consenters, or vouch for a block with --at NUMBER@HASH"
+            "start a majority of the consenters, or specify a trusted block with --at NUMBER@HASH"
         };
-        format!(
-            "{what}{}{NEXT}{next}. If the orderers have other addresses by now, join with the newest config block",
-            troubles.collect::<Vec<_>>().concat()
-        )
+        FetchError::Unproven { report, next }
     }
 }
 
-/// The next answer, and those that come right after it.
+/// Returns the next response and any that arrive shortly after it.
 async fn next_answers<T>(asked: &mut (impl Stream<Item = T> + Unpin)) -> Vec<T> {
     let mut answers = Vec::from_iter(asked.next().await);
     let end = Instant::now() + COMPARE_TIME;

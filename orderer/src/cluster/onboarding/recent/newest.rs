@@ -3,31 +3,28 @@
 use consensus::requirements::{HISTORY_BYTES, HistoryWindow};
 use protos::{BlockNumber, SealedBlock};
 
-use super::history::BYTES_MAX;
+use super::history::{BYTES_MAX, decode, too_large};
 use crate::cluster::catchup::link::{Link, next, within};
 use crate::cluster::catchup::plan::SourceError;
+use crate::cluster::onboarding::error::ProofError;
 
-/// Most blocks in one request.
+/// Maximum number of blocks per request.
 const RANGE_BLOCKS_MAX: u64 = 1024;
 /// A range with more bytes is requested again in halves: older blocks may be far larger than newer ones.
 const RANGE_BYTES_MAX: usize = 2 * HISTORY_BYTES;
 
 pub(super) struct NewestBlocks {
-    /// Consecutive and descending, from the block before the tip. Not verified.
+    /// Consecutive unverified blocks in descending order, starting with the block before the tip.
     pub(super) blocks: Vec<SealedBlock>,
-    /// False if the orderer lacks some of them.
+    /// False if the orderer is missing some of the required blocks.
     pub(super) is_complete: bool,
 }
 
-/// Goes back from `tip` through the first block outside of the history, but not to block 0.
-pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks, String> {
+/// Fetches blocks backwards from `tip`, up to and including the first block outside the history window. Block 0 is
+/// never fetched.
+pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks, ProofError> {
     let mut window = HistoryWindow::default();
-    let mut includes = |block: &SealedBlock| {
-        let decoded = block.decode();
-        let decoded = decoded.map_err(|error| format!("block {}: {error}", block.number()))?;
-        Ok::<_, String>(window.includes(&decoded))
-    };
-    includes(tip)?;
+    window.includes(&decode(tip)?);
     let (mut blocks, mut end, mut count) = (Vec::new(), tip.number().0, 1);
     let (mut bytes, mut is_complete) = (0, true);
     'ranges: while end > 1 {
@@ -42,18 +39,18 @@ pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks
                 is_complete = false;
                 break;
             }
-            Err(error) => return Err(format!("blocks {first} to {}: {error}", end - 1)),
+            Err(source) => {
+                let last = end - 1;
+                return Err(ProofError::Range { first, last, source });
+            }
         };
         for block in range.into_iter().rev() {
             // The window counts only envelopes, and a Byzantine orderer can pad the rest of a block.
             bytes += block.bytes().len();
             if bytes > BYTES_MAX {
-                let most = BYTES_MAX >> 20;
-                return Err(format!(
-                    "its newest blocks exceed {most} MiB: join without --recent"
-                ));
+                return Err(too_large("newest blocks"));
             }
-            let is_last = !includes(&block)?;
+            let is_last = !window.includes(&decode(&block)?);
             blocks.push(block);
             if is_last {
                 break 'ranges;
@@ -64,7 +61,8 @@ pub(super) async fn fetch(link: &Link, tip: &SealedBlock) -> Result<NewestBlocks
     Ok(NewestBlocks { blocks, is_complete })
 }
 
-/// None if several blocks together exceed [`RANGE_BYTES_MAX`].
+/// Fetches a range of blocks. Returns `None` if the range has several blocks and their total size exceeds
+/// [`RANGE_BYTES_MAX`].
 async fn fetch_range(
     link: &Link,
     first: BlockNumber,

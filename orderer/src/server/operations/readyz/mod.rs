@@ -1,4 +1,4 @@
-//! `/readyz`: query and answer.
+//! The query and response of `/readyz`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,12 +38,12 @@ impl Program for NodeProgram {
         async move {
             let query = match ReadyzQuery::parse(&query) {
                 Ok(query) => query,
-                Err(reason) => return bad_request(&reason),
+                Err(error) => return bad_request(&error.to_string()),
             };
             if query.verbose && !is_known {
                 return empty(StatusCode::UNAUTHORIZED);
             }
-            let mut report = look(self).await;
+            let mut report = check_readiness(self).await;
             let verdict = query.ask(&mut report);
             reply::readiness(&report, verdict, query.verbose)
         }
@@ -53,7 +53,7 @@ impl Program for NodeProgram {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ReadyzQuery {
-    /// Check these channels only; empty: all.
+    /// The channels to check. An empty list selects all channels.
     channels: Vec<String>,
     /// One ready channel is enough.
     any: bool,
@@ -61,16 +61,16 @@ struct ReadyzQuery {
 }
 
 /// Reads files and file systems, which may hang.
-async fn look(node: Arc<NodeProgram>) -> Report {
-    let looking = tokio::task::spawn_blocking(move || {
+async fn check_readiness(node: Arc<NodeProgram>) -> Report {
+    let check = tokio::task::spawn_blocking(move || {
         // The lock is not held while the disk is read.
         let state = node.state.read().clone();
         judge(node.source.facts(&state))
     });
-    match tokio::time::timeout(DISK_TIME_MAX, looking).await {
+    match tokio::time::timeout(DISK_TIME_MAX, check).await {
         Ok(Ok(report)) => report,
-        Ok(Err(error)) => blocked(format!("the check failed: {error}")),
-        Err(_) => blocked(format!("the disk has not answered within {DISK_TIME_MAX:?}")),
+        Ok(Err(error)) => blocked(format!("the readiness check failed: {error}")),
+        Err(_) => blocked(format!("the disk did not respond within {DISK_TIME_MAX:?}")),
     }
 }
 
@@ -83,9 +83,13 @@ fn blocked(reason: String) -> Report {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("unknown parameter '{0}'; expected channel=NAME, require=all, require=any or verbose")]
+struct UnknownParameter(String);
+
 impl ReadyzQuery {
     /// Channel names need no unescaping.
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, UnknownParameter> {
         let mut query = Self::default();
         for parameter in text.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
@@ -95,12 +99,7 @@ impl ReadyzQuery {
                 ("require", "all") => query.any = false,
                 ("verbose", "" | "1" | "true") => query.verbose = true,
                 ("verbose", "0" | "false") => query.verbose = false,
-                _ => {
-                    return Err(format!(
-                        "unknown parameter '{parameter}'; valid are channel=NAME, require=all, require=any and \
-                         verbose"
-                    ));
-                }
+                _ => return Err(UnknownParameter(parameter.to_owned())),
             }
         }
         Ok(query)
@@ -115,7 +114,7 @@ impl ReadyzQuery {
         let missing: Vec<_> = self.channels.iter().filter(|name| !is_here(name)).collect();
         let missing = missing
             .first()
-            .map(|name| format!("channel {name} is not on this node"));
+            .map(|name| format!("channel {name} does not exist on this node"));
         if !self.channels.is_empty() {
             let channels = &mut report.channels;
             channels.retain(|channel| {

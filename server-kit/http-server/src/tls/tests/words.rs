@@ -1,4 +1,5 @@
-//! What both sides say of a connection that does not come about. A person has to mend it, so no text is the library's own.
+//! Tests the error messages on both sides of a failed handshake. Operators act on them, so none is the TLS library's
+//! raw text.
 
 use std::io;
 use std::sync::Arc;
@@ -11,8 +12,8 @@ use testca::self_signed;
 use super::*;
 use crate::tls::acceptor::HandshakeError;
 
-/// Calls `acceptor` as `host`, with HTTP/2; what the client and what the server says.
-async fn told(acceptor: &Acceptor, tls: &ClientTls, host: &str) -> (String, String) {
+/// Connects to `acceptor` as `host` with HTTP/2, and returns the client's and the server's error messages.
+async fn handshake_errors(acceptor: &Acceptor, tls: &ClientTls, host: &str) -> (String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let calling = async {
@@ -34,7 +35,7 @@ fn in_words<T, E: std::fmt::Display>(outcome: Result<T, E>) -> String {
     outcome.map_or_else(|error| error.to_string(), |_| "fine".to_owned())
 }
 
-/// A client that trusts `authority`, and shows `pair`.
+/// Creates a client that trusts `authority` and presents `pair`.
 fn caller(authority: &str, pair: Option<&Pair>) -> ClientTls {
     let shown = pair.map(|pair| ClientCertificate {
         certificate: pair.certificate.as_bytes(),
@@ -44,22 +45,22 @@ fn caller(authority: &str, pair: Option<&Pair>) -> ClientTls {
 }
 
 #[tokio::test]
-async fn a_client_says_what_is_wrong_with_the_servers_certificate_and_the_server_is_told() {
+async fn invalid_server_certificate_is_explained_on_both_sides() {
     let ours = Authority::new("ours");
     let good = ours.issue("server");
     let anew = [
         Authority::new("ours").pem(),
         Authority::with("ours", &rcgen::PKCS_ED25519).pem(),
     ];
-    let did_not_issue = "(a certificate of that name did not issue it)";
+    let did_not_issue = "(a candidate issuer with that name did not sign the certificate or is not a CA)";
     let bad = "remote error: tls: bad certificate";
     for (server, trusted, host, client_says, server_says) in [
         (
             &good,
             &Authority::new("theirs").pem(),
             "localhost",
-            "the server's certificate is signed by an authority that is not trusted here",
-            "remote error: tls: bad certificate (the client does not trust its authority)",
+            "the server's certificate is signed by an untrusted CA",
+            "remote error: tls: bad certificate (the client does not trust its CA)",
         ),
         (&good, &anew[0], "localhost", did_not_issue, bad),
         (&good, &anew[1], "localhost", did_not_issue, bad),
@@ -67,8 +68,8 @@ async fn a_client_says_what_is_wrong_with_the_servers_certificate_and_the_server
             &ours.issue_between("old", 2020, 2021),
             &ours.pem(),
             "localhost",
-            "the server's certificate has expired on Jan  1 00:00:00 2021",
-            "remote error: tls: bad certificate (the client says that it has expired)",
+            "the server's certificate expired on Jan  1 00:00:00 2021",
+            "remote error: tls: bad certificate (the client reports that it has expired)",
         ),
         (
             &good,
@@ -80,67 +81,83 @@ async fn a_client_says_what_is_wrong_with_the_servers_certificate_and_the_server
         (&good, &ours.pem(), "localhost", "fine", "fine"),
     ] {
         let acceptor = grpc(&Files::new(server).settings(false, &[]));
-        let said = told(&acceptor, &caller(trusted, None), host).await;
-        assert!(said.0.contains(client_says), "{client_says} in {}", said.0);
-        assert!(said.1.starts_with(server_says), "{server_says} in {}", said.1);
+        let messages = handshake_errors(&acceptor, &caller(trusted, None), host).await;
+        assert!(
+            messages.0.contains(client_says),
+            "{client_says} in {}",
+            messages.0
+        );
+        assert!(
+            messages.1.starts_with(server_says),
+            "{server_says} in {}",
+            messages.1
+        );
     }
 }
 
 #[tokio::test]
-async fn a_server_says_what_is_wrong_with_a_clients_certificate_and_the_client_is_told() {
+async fn invalid_client_certificate_is_explained_on_both_sides() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let acceptor = grpc(&files.settings(true, &[ours.pem()]));
     for (shown, client_says, server_says) in [
         (
             None,
-            "remote error: tls: certificate required (the server wants a client certificate)",
-            "the client showed no certificate, and one is required",
+            "remote error: tls: certificate required (the server requires a client certificate)",
+            "the client presented no certificate, but one is required",
         ),
         (
             Some(Authority::new("theirs").issue("stranger")),
-            "remote error: tls: bad certificate (the server does not trust its authority)",
-            "the client's certificate is signed by an authority that is not trusted here",
+            "remote error: tls: bad certificate (the server does not trust its CA)",
+            "the client's certificate is signed by an untrusted CA",
         ),
         (
             Some(Authority::new("ours").issue("stranger")),
             "remote error: tls: bad certificate",
             "the client's certificate cannot be verified: certificate CN=stranger is signed by unknown authority CN=ours (a \
-             certificate of that name did not issue it)",
+             candidate issuer with that name did not sign the certificate or is not a CA)",
         ),
         (
             Some(ours.issue_between("old", 2020, 2021)),
-            "remote error: tls: bad certificate (the server says that it has expired)",
-            "the client's certificate has expired on ",
+            "remote error: tls: bad certificate (the server reports that it has expired)",
+            "the client's certificate expired on ",
         ),
         (Some(ours.issue("member")), "fine", "fine"),
     ] {
-        let said = told(&acceptor, &caller(&ours.pem(), shown.as_ref()), "localhost").await;
-        assert!(said.0.starts_with(client_says), "{client_says} in {}", said.0);
-        assert!(said.1.starts_with(server_says), "{server_says} in {}", said.1);
+        let messages = handshake_errors(&acceptor, &caller(&ours.pem(), shown.as_ref()), "localhost").await;
+        assert!(
+            messages.0.starts_with(client_says),
+            "{client_says} in {}",
+            messages.0
+        );
+        assert!(
+            messages.1.starts_with(server_says),
+            "{server_says} in {}",
+            messages.1
+        );
     }
 }
 
 #[tokio::test]
-async fn a_port_for_another_protocol_is_told() {
+async fn protocol_mismatch_is_reported() {
     let ours = Authority::new("ours");
     let files = Files::new(&ours.issue("server"));
     let http = Acceptor::for_http(Some(&files.settings(false, &[])), LIMIT).expect("good files");
-    let said = told(&http, &caller(&ours.pem(), None), "localhost").await;
+    let messages = handshake_errors(&http, &caller(&ours.pem(), None), "localhost").await;
     assert!(
-        said.0.starts_with("the server speaks another protocol"),
+        messages.0.starts_with("the server uses a different protocol"),
         "{}",
-        said.0
+        messages.0
     );
     assert!(
-        said.1.starts_with("the client speaks another protocol"),
+        messages.1.starts_with("the client uses a different protocol"),
         "{}",
-        said.1
+        messages.1
     );
 }
 
 #[tokio::test]
-async fn plain_text_on_either_side_is_told() {
+async fn plaintext_on_either_side_is_reported() {
     let ours = Authority::new("ours");
     let acceptor = grpc(&Files::new(&ours.issue("server")).settings(false, &[]));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -169,7 +186,7 @@ async fn plain_text_on_either_side_is_told() {
 }
 
 #[test]
-fn a_server_certificate_needs_names_and_one_of_version_1_has_none() {
+fn server_certificate_without_names_is_rejected() {
     let ours = Authority::new("ours");
     let listed = self_signed("listed");
     let authorities = Authorities::new(&[&ours.pem(), &listed.certificate].map(|pem| {
@@ -185,8 +202,8 @@ fn a_server_certificate_needs_names_and_one_of_version_1_has_none() {
         assert!(check(good).is_ok());
     }
     let refused = check(&ours.issue_version_1("server")).expect_err("no names");
-    let told = certificate_fault(&refused);
+    let message = certificate_fault(&refused);
     let begin =
-        "it is not valid for localhost: it has no subjectAltName, which X.509 version 1 does not know";
-    assert!(told.starts_with(begin), "{told}");
+        "it is not valid for localhost: it has no subjectAltName, which X.509 version 1 does not support";
+    assert!(message.starts_with(begin), "{message}");
 }

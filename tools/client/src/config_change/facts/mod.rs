@@ -25,9 +25,9 @@ const FINGERPRINT_BYTES: usize = 6;
 /// One part of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fact {
-    /// Unique in its value.
+    /// Label, unique within the value.
     pub label: String,
-    /// Empty if the label says everything.
+    /// Text; empty if the label alone is sufficient.
     pub text: String,
 }
 
@@ -115,7 +115,7 @@ fn acls(value: AcLs) -> Vec<Fact> {
         .collect()
 }
 
-/// A number of bytes, also in larger units if it is a multiple of them.
+/// Formats a number of bytes, adding the value in KiB or MiB if it is an exact multiple of that unit.
 fn bytes_text(bytes: u32) -> String {
     for (unit, name) in [(1 << 20, "MiB"), (1 << 10, "KiB")] {
         if bytes >= unit && bytes.is_multiple_of(unit) {
@@ -131,7 +131,7 @@ pub fn fingerprint(bytes: &[u8]) -> String {
     format!("{} bytes, SHA-256 {hash}...", bytes.len())
 }
 
-/// A text without control characters, which could manipulate a terminal.
+/// Replaces control characters, which could manipulate a terminal.
 pub fn plain(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }

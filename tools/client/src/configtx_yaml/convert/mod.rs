@@ -23,7 +23,7 @@ use crate::msp_folder::{MspFolder, read_idemix};
 pub(super) struct Converter<'a> {
     /// The folder of configtx.yaml.
     folder: &'a Path,
-    /// Problems that an operator should know, but that are not errors.
+    /// Non-fatal problems to report to the operator.
     pub(super) warnings: Vec<String>,
 }
 
@@ -38,8 +38,9 @@ impl<'a> Converter<'a> {
     pub(super) fn profile(&mut self, section: &Profile) -> Result<genesis::Profile, Fault> {
         let Some(orderer) = &section.orderer else {
             return Err(section.at.wrong(
-                "a genesis block needs the section Orderer. Without it, this is a profile for the channel creation \
-                 transactions that went with the system channel: add the section, with the orderer organisations",
+                "a genesis block requires an Orderer section. Profiles without one were used for channel \
+                 creation transactions on the system channel, which is no longer supported; add an Orderer \
+                 section that lists the orderer organisations",
             ));
         };
         Ok(genesis::Profile {
@@ -81,14 +82,14 @@ impl<'a> Converter<'a> {
             .collect()
     }
 
-    /// The organisations of a channel, which must all be described here.
+    /// Converts the organisations of a channel. All of them must be fully defined in the file.
     fn members(&mut self, sections: &[Organization]) -> Result<Vec<genesis::Organization>, Fault> {
         let member = |section: &Organization| {
             if section.skip_as_foreign {
                 let at = section.at.key("SkipAsForeign");
                 let name = &section.name.text;
                 return Err(at.wrong(format!(
-                    "organisation {name} is described by others, and a genesis block needs all of it"
+                    "organisation {name} is marked as foreign, but a genesis block needs its full definition"
                 )));
             }
             self.organization(section)
@@ -121,7 +122,7 @@ impl<'a> Converter<'a> {
             "idemix" => true,
             other => {
                 return Err(kind.at.wrong(format!(
-                    "unknown MSP type {other:?}: leave it out, or write bccsp or idemix"
+                    "unknown MSP type {other:?}: expected bccsp (the default) or idemix"
                 )));
             }
         };
@@ -129,7 +130,7 @@ impl<'a> Converter<'a> {
         if folder.text.is_empty() {
             return Err(section
                 .at
-                .wrong("MSPDir is missing: the folder with the organisation's MSP"));
+                .wrong("MSPDir is missing: set it to the folder that contains the organisation's MSP"));
         }
         let path = self.folder.join(&folder.text);
         if is_idemix {
@@ -137,13 +138,13 @@ impl<'a> Converter<'a> {
         }
         let read =
             MspFolder::read(&path, &section.id.text).map_err(|error| folder.at.wrong(error.to_string()))?;
-        let said = read.warnings.iter();
+        let folder_warnings = read.warnings.iter();
         self.warnings
-            .extend(said.map(|warning| format!("organisation {}: {warning}", section.name.text)));
+            .extend(folder_warnings.map(|warning| format!("organisation {}: {warning}", section.name.text)));
         Ok(read.to_wire())
     }
 
-    /// The content of a file. `what` names it in errors.
+    /// Reads a file. `what` describes the file in error messages.
     fn content(&self, file: &Text, what: &str) -> Result<Bytes, Fault> {
         let path = self.folder.join(&file.text);
         let content = fs::read(&path).map(yaml::pasted::normalize_key).map(Bytes::from);

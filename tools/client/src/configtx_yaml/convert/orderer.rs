@@ -22,7 +22,7 @@ enum Kind<'a> {
     Bft(&'a [BftConsenter]),
 }
 
-/// Checks that type, consenters and options fit together, without reading files.
+/// Checks that type, consenters and options are consistent, without reading files.
 pub(in crate::configtx_yaml) fn check_orderer(section: &Orderer) -> Result<(), Fault> {
     kind(section).map(|_| ())
 }
@@ -39,7 +39,7 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
                 section
                     .at
                     .key("EtcdRaft")
-                    .wrong("etcdraft needs at least one of Consenters")
+                    .wrong("etcdraft requires at least one entry in Consenters")
             };
             let raft = raft.ok_or_else(missing)?;
             raft.consenters.iter().try_for_each(check_raft_member)?;
@@ -59,17 +59,17 @@ fn kind(section: &Orderer) -> Result<Kind<'_>, Fault> {
             Ok(Kind::Bft(members))
         }
         KAFKA => Err(section.kind.at.wrong(
-            "Kafka ordering is no longer supported: write etcdraft and list the orderers in EtcdRaft.Consenters, or \
-             write solo for a single orderer",
+            "Kafka ordering is no longer supported: use etcdraft and list the orderers in \
+             EtcdRaft.Consenters, or use solo for a single orderer",
         )),
         other => Err(section.kind.at.wrong(format!(
-            "unknown orderer type {other:?}: it should be solo, etcdraft or BFT"
+            "unknown orderer type {other:?}: expected solo, etcdraft or BFT"
         ))),
     }
 }
 
 impl RaftOptions {
-    /// The position of the options, or where they would be.
+    /// The position of the options, or their expected position if they are missing.
     fn at_or(&self, raft: &ValuePosition) -> ValuePosition {
         if self.at == ValuePosition::default() {
             raft.key("Options")
@@ -177,7 +177,7 @@ impl Converter<'_> {
         })
     }
 
-    /// Reads the files of a consenter, which is named in errors.
+    /// Returns a function that reads a consenter's files and identifies the consenter in error messages.
     fn files_of(&self, host: &Text, port: u32) -> impl Fn(&Text, &str) -> Result<Bytes, Fault> {
         let about = format!("consenter {}:{port}", host.text);
         move |file, what| self.content(file, what).map_err(|fault| fault.about(&about))

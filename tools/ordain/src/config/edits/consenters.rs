@@ -18,13 +18,13 @@ use crate::enrolment::Enrolment;
 /// TLS certificates of a consenter.
 #[derive(Debug, Args)]
 pub(in crate::config) struct CertificateArgs {
-    /// TLS certificate (PEM), as client and as server.
+    /// TLS certificate (PEM), used for both client and server connections.
     #[arg(long = "tls-cert", value_name = "FILE", conflicts_with_all = ["client", "server"])]
     both: Option<PathBuf>,
-    /// TLS client certificate, if it differs from the server's.
+    /// TLS client certificate, if it differs from the server certificate.
     #[arg(long = "client-tls-cert", value_name = "FILE")]
     client: Option<PathBuf>,
-    /// TLS server certificate, if it differs from the client's.
+    /// TLS server certificate, if it differs from the client certificate.
     #[arg(long = "server-tls-cert", value_name = "FILE")]
     server: Option<PathBuf>,
 }
@@ -44,12 +44,12 @@ impl CertificateArgs {
     fn read_some(&self) -> Result<TlsChange, Failure> {
         let read = self.read()?;
         if read == TlsChange::default() {
-            return Err(Failure::usage("no certificate is given").hint("give it with --tls-cert FILE"));
+            return Err(Failure::usage("no certificate specified").hint("specify it with --tls-cert FILE"));
         }
         Ok(read)
     }
 
-    /// The given certificates, or else the one that the node presents on the connection.
+    /// Returns the specified certificates, or else the certificate that the node presents on the connection.
     pub(in crate::config) fn read_or_shown(&self, session: &Session) -> Result<TlsCertificates, Failure> {
         match session.connection.server_certificate() {
             Some(shown) if self.read()? == TlsChange::default() => Ok(TlsCertificates::of_der(shown)),
@@ -60,7 +60,7 @@ impl CertificateArgs {
     fn read_both(&self) -> Result<TlsCertificates, Failure> {
         let missing = |what: &str| {
             Failure::usage(format!("the consenter's {what} certificate is missing"))
-                .hint("give --tls-cert FILE if client and server use the same certificate")
+                .hint("pass --tls-cert FILE if client and server use the same certificate")
         };
         let TlsChange { client, server } = self.read()?;
         Ok(TlsCertificates {
@@ -70,10 +70,10 @@ impl CertificateArgs {
     }
 }
 
-/// Who signs blocks for a consenter of a BFT channel.
+/// The block signing identity of a BFT consenter.
 #[derive(Debug, Args)]
 struct IdentityArgs {
-    /// On a BFT channel: its organisation and enrolment certificate (PEM).
+    /// Organisation and enrolment certificate (PEM) of the consenter, on a BFT channel.
     #[arg(long, value_name = "MSPID:FILE")]
     identity: Option<Enrolment>,
 }
@@ -90,10 +90,11 @@ impl IdentityArgs {
     }
 }
 
-/// Where to ask whether a new consenter follows the channel.
+/// Arguments for checking whether a new consenter has caught up.
 #[derive(Debug, Args)]
 struct ProgressArgs {
-    /// Admin listener of the new node, to verify its keys and whether it has the channel's blocks [default: the one in the connection file].
+    /// Admin listener of the new node, used to verify its keys and check that it has the channel's blocks [default: the
+    /// address in the connection file].
     #[arg(long, value_name = "HOST:PORT")]
     node_admin: Option<Address>,
 }
@@ -112,12 +113,12 @@ impl ProgressArgs {
         match session.progress(address, self.node_admin.as_ref()).await {
             Progress::Follows => Vec::new(),
             Progress::Behind(why) => vec![format!(
-                "{address} does not follow {channel} yet: {why}. Until it does, one more failure can stop the channel: let it join \
-                 first (ordain channel join)"
+                "{address} is not following {channel} yet: {why}. Until it catches up, one more failure can \
+                 stop the channel; join the node to the channel first (ordain channel join)"
             )],
             Progress::Unknown => vec![format!(
-                "cannot see whether {address} follows {channel}; until it does, it counts as one that has failed. Name its admin \
-                 listener with --node-admin"
+                "cannot determine whether {address} follows {channel}; the node counts as failed until it \
+                 has caught up. Specify its admin listener with --node-admin"
             )],
         }
     }
@@ -125,7 +126,7 @@ impl ProgressArgs {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct AddConsenter {
-    /// Its address for the other consenters.
+    /// Address at which the other consenters reach the node.
     #[arg(value_name = "HOST:PORT")]
     address: Address,
     #[command(flatten)]
@@ -144,7 +145,7 @@ impl Edit for AddConsenter {
             None => consenter::add_consenter(config, address, &certificates),
         };
         added.map_err(|error| match error {
-            EditError::Enrolment { .. } => Failure::new(error).hint("give --identity MSPID:FILE"),
+            EditError::Enrolment { .. } => Failure::new(error).hint("pass --identity MSPID:FILE"),
             _ => error.into(),
         })
     }
@@ -160,7 +161,7 @@ impl Edit for AddConsenter {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct RemoveConsenter {
-    /// Its address in the config.
+    /// Address of the consenter in the config.
     #[arg(value_name = "HOST:PORT")]
     address: Address,
 }
@@ -173,10 +174,10 @@ impl Edit for RemoveConsenter {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct ReplaceConsenter {
-    /// Its address in the config.
+    /// Address of the old consenter in the config.
     #[arg(value_name = "HOST:PORT")]
     old: Address,
-    /// The new one's address for the other consenters.
+    /// Address at which the other consenters reach the new node.
     #[arg(value_name = "NEW-HOST:PORT")]
     new: Address,
     #[command(flatten)]
@@ -210,7 +211,7 @@ impl Edit for ReplaceConsenter {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct RotateConsenterCert {
-    /// Its address in the config.
+    /// Address of the consenter in the config.
     #[arg(value_name = "HOST:PORT")]
     address: Address,
     #[command(flatten)]

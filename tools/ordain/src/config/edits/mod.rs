@@ -1,4 +1,4 @@
-//! The arguments of each task, and its edit.
+//! The arguments and the config edit of each task.
 
 mod consenters;
 mod organisations;
@@ -27,7 +27,7 @@ pub(super) use consenters::{
 };
 pub(super) use organisations::{AddOrg, RemoveOrg, Revoke, SetAnchorPeers, SetEndpoints, SetOrgMsp};
 
-/// A batch timeout above this is more likely a slip of the unit than meant: clients give up on an envelope sooner.
+/// A longer batch timeout probably has the wrong unit, because clients time out sooner.
 const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// One change to a config.
@@ -35,10 +35,10 @@ pub(super) trait Edit: Args {
     /// Whether the channel is in maintenance mode before or after the change.
     const NEEDS_ORDERER_IDENTITY: bool = false;
 
-    /// Makes the change, reading the files that the arguments name.
+    /// Applies the change, reading the files named in the arguments.
     fn apply(&self, config: Config) -> Result<Config, Failure>;
 
-    /// A node that the arguments name with its admin listener, and that the connection file may lack.
+    /// Returns the node whose admin listener is specified in the arguments. The connection file may not list this node.
     fn new_node(&self) -> Option<OrdererAddresses> {
         None
     }
@@ -61,7 +61,7 @@ pub(super) struct SetBatch {
     /// Preferred maximum size of a block in bytes.
     #[arg(long, value_name = "BYTES")]
     preferred_bytes: Option<u32>,
-    /// How long a block's first envelope waits for others, such as 500ms or 2s.
+    /// How long to wait for more envelopes before cutting a block, such as 500ms or 2s.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     timeout: Option<Duration>,
 }
@@ -85,7 +85,8 @@ impl Edit for SetBatch {
 fn long_timeout(timeout: Duration) -> Option<String> {
     (timeout > USUAL_BATCH_TIMEOUT_MAX).then(|| {
         format!(
-            "with this batch timeout an envelope waits up to {} for its block, unless others fill it; usual is 2s or less",
+            "with this batch timeout an envelope waits up to {} for its block, unless the block fills up; 2s \
+             or less is typical",
             GoDuration::from_std(timeout)
         )
     })
@@ -93,13 +94,13 @@ fn long_timeout(timeout: Duration) -> Option<String> {
 
 #[derive(Debug, Args)]
 pub(super) struct SetOptions {
-    /// An option and its new value, such as `leader_heartbeat_timeout=3s`; its name as in the config or in `configtx.yaml`.
+    /// Option to set, such as `leader_heartbeat_timeout=3s`; use the name from the config or from `configtx.yaml`.
     #[arg(value_name = "NAME=VALUE", required = true, value_parser = option)]
     options: Vec<(String, String)>,
 }
 
 fn option(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("there is no = in it")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
@@ -130,7 +131,7 @@ impl Edit for SetPolicy {
     }
 }
 
-/// The first word of a rule tells its type.
+/// Parses a rule; its first word determines the policy type.
 fn parse(rule: &str) -> Result<Policy, Failure> {
     let first = rule.split(' ').next().unwrap_or_default();
     let kind = match first {
@@ -142,19 +143,19 @@ fn parse(rule: &str) -> Result<Policy, Failure> {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum CapabilityArg {
-    /// Everybody on the channel must support them.
+    /// Capabilities that all nodes on the channel must support.
     Channel,
-    /// Its orderers must support them.
+    /// Capabilities that orderers must support.
     Orderer,
-    /// Its peers must support them.
+    /// Capabilities that peers must support.
     Application,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct SetCapability {
-    /// The group.
+    /// The config group.
     group: CapabilityArg,
-    /// All capabilities it requires, such as `V3_0`.
+    /// All capabilities that the group requires, such as `V3_0`.
     #[arg(required = true)]
     names: Vec<String>,
 }
@@ -195,9 +196,9 @@ impl Edit for SetAcl {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Switch {
-    /// Only config updates by orderer organisations are accepted.
+    /// Accept only config updates from orderer organisations.
     On,
-    /// Everything is accepted.
+    /// Accept all messages.
     Off,
 }
 
@@ -220,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_timeout_above_half_a_minute_is_warned_of() {
+    fn batch_timeout_above_30_seconds_warns() {
         assert_eq!(long_timeout(Duration::from_secs(30)), None);
         assert!(long_timeout(Duration::from_mins(1)).is_some());
         let warning = long_timeout(Duration::from_hours(2)).unwrap();

@@ -17,9 +17,9 @@ use super::Edit;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum PartArg {
-    /// It runs orderers.
+    /// An orderer organisation.
     Orderer,
-    /// It uses the channel.
+    /// An application organisation.
     Application,
 }
 
@@ -34,20 +34,21 @@ impl From<PartArg> for Part {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct AddOrg {
-    /// Its part in the channel.
+    /// The organisation's role in the channel.
     part: PartArg,
-    /// Its name in the config, usually its MSP id.
+    /// The organisation's name in the config, usually its MSP id.
     name: String,
-    /// Its MSP folder.
+    /// The organisation's MSP folder.
     #[arg(long, value_name = "DIR", required_unless_present = "org_json")]
     org_msp: Option<PathBuf>,
-    /// Its MSP id [default: its name].
+    /// The organisation's MSP id [default: its name].
     #[arg(long, value_name = "ID")]
     org_msp_id: Option<String>,
-    /// Its group as JSON, as configtxgen -printOrg prints it, instead of an MSP folder and the usual policies.
+    /// The organisation's config group as JSON (from configtxgen -printOrg), instead of an MSP folder and the default
+    /// policies.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["org_msp", "org_msp_id", "endpoint", "anchor_peer"])]
     org_json: Option<PathBuf>,
-    /// Address of one of its orderers. May be repeated.
+    /// Address of one of the organisation's orderers. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Vec<Address>,
     /// Anchor peer of an application organisation. May be repeated.
@@ -75,11 +76,11 @@ impl Edit for AddOrg {
 impl AddOrg {
     fn refuse_misplaced(&self) -> Result<(), Failure> {
         match self.part {
-            PartArg::Orderer if !self.anchor_peer.is_empty() => {
-                Err(Failure::usage("--anchor-peer is for application organisations"))
-            }
+            PartArg::Orderer if !self.anchor_peer.is_empty() => Err(Failure::usage(
+                "--anchor-peer only applies to application organisations",
+            )),
             PartArg::Application if !self.endpoint.is_empty() => {
-                Err(Failure::usage("--endpoint is for orderer organisations"))
+                Err(Failure::usage("--endpoint only applies to orderer organisations"))
             }
             _ => Ok(()),
         }
@@ -107,9 +108,9 @@ impl AddOrg {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct RemoveOrg {
-    /// The part of the channel to remove it from.
+    /// The part of the channel to remove the organisation from.
     part: PartArg,
-    /// Its name in the config.
+    /// The organisation's name in the config.
     name: String,
 }
 
@@ -125,12 +126,12 @@ impl Edit for RemoveOrg {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct SetOrgMsp {
-    /// Its name in the config.
+    /// The organisation's name in the config.
     name: String,
-    /// Its new MSP folder.
+    /// The new MSP folder.
     #[arg(long, value_name = "DIR")]
     org_msp: PathBuf,
-    /// Its MSP id, which cannot change [default: its name].
+    /// The MSP id, which cannot change [default: the organisation's name].
     #[arg(long, value_name = "ID")]
     org_msp_id: Option<String>,
 }
@@ -148,7 +149,7 @@ impl Edit for SetOrgMsp {
 pub(in crate::config) struct Revoke {
     /// The organisation's name in the config.
     name: String,
-    /// Certificate revocation list of one of its authorities (PEM or DER).
+    /// Certificate revocation list from one of the organisation's CAs (PEM or DER).
     #[arg(long, value_name = "FILE")]
     crl: PathBuf,
 }
@@ -163,7 +164,7 @@ impl Edit for Revoke {
 pub(in crate::config) struct SetAnchorPeers {
     /// The organisation's name in the config.
     name: String,
-    /// All its anchor peers; without any, the existing ones are removed.
+    /// The complete list of anchor peers; an empty list removes the existing ones.
     #[arg(value_name = "HOST:PORT")]
     peers: Vec<Address>,
 }
@@ -178,7 +179,7 @@ impl Edit for SetAnchorPeers {
 pub(in crate::config) struct SetEndpoints {
     /// The organisation's name in the config.
     name: String,
-    /// All its endpoints.
+    /// The complete list of endpoints.
     #[arg(value_name = "HOST:PORT", required = true)]
     addresses: Vec<Address>,
 }
@@ -188,7 +189,7 @@ impl Edit for SetEndpoints {
         Ok(organisation::set_endpoints(config, &self.name, &self.addresses)?)
     }
 
-    /// Only warnings: clients may use addresses that this host cannot reach.
+    /// Unreachable endpoints cause only warnings, because clients may use addresses that this host cannot reach.
     async fn warnings(&self, session: &Session) -> Vec<String> {
         let mut warnings = Vec::new();
         for address in &self.addresses {

@@ -21,17 +21,18 @@ use crate::enrolment::Enrolment;
 
 const LIST_ADMIN: &str = "list its admin listener in the connection file";
 
-/// Move a channel from Raft to BFT, with the same consenters, while its nodes run.
+/// Migrate a channel from Raft to BFT with the same consenters, while its nodes are running.
 ///
-/// All consenters must be reachable. The command gets their enrolment certificates from the nodes, and verifies them and all
-/// steps before it changes anything.
+/// All consenters must be reachable. The command fetches their enrolment certificates from the nodes, and validates the
+/// certificates and all migration steps before making any changes.
 ///
-/// It then submits up to four config updates, each once the one before is in a block: channel capability `V3_0` if it is missing,
-/// maintenance mode on, the consensus type with the identities of the consenters, maintenance mode off. From the second one
-/// on, clients are refused until it is done. If the command is interrupted, run it again: it continues from there.
+/// It then submits up to four config updates, each after the previous one is committed: channel capability `V3_0` if
+/// missing, maintenance mode on, the consensus type with the consenters' identities, and maintenance mode off. Clients
+/// are rejected from the second update until the end. If the command is interrupted, run it again to resume.
 ///
-/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator if the
-/// connection file refers to one; otherwise give --msp and --msp-id. There is no way back to Raft.
+/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
+/// if the connection file refers to one; otherwise pass --msp and --msp-id. The channel cannot be migrated back to
+/// Raft.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config migrate-to-bft -c connection.json --dry-run
@@ -57,7 +58,7 @@ impl FromStr for ConsenterIdentity {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parts = text.split_once('=');
-        let (address, enrolment) = parts.ok_or("it should be HOST:PORT=MSPID:FILE")?;
+        let (address, enrolment) = parts.ok_or("expected HOST:PORT=MSPID:FILE")?;
         Ok(Self {
             address: address.parse::<Address>().map_err(|error| error.to_string())?,
             enrolment: enrolment.parse()?,
@@ -117,7 +118,9 @@ fn print(identities: &Identities) {
 fn read_given(given: &[ConsenterIdentity]) -> Result<Identities, Failure> {
     for (index, ConsenterIdentity { address, .. }) in given.iter().enumerate() {
         if given[..index].iter().any(|earlier| earlier.address == *address) {
-            return Err(Failure::usage(format!("--identity is given twice for {address}")));
+            return Err(Failure::usage(format!(
+                "--identity is specified more than once for {address}"
+            )));
         }
     }
     given.iter().map(ConsenterIdentity::read).collect()
@@ -138,7 +141,7 @@ async fn add_missing(
         let Some(enrolment) = require_running(&nodes, &entry, current)?.enrolment() else {
             let unknown = format!("cannot get the enrolment certificate of consenter {at} from its node");
             return Err(
-                Failure::new(unknown).hint(format!("{LIST_ADMIN}, or give --identity {at}=MSPID:FILE"))
+                Failure::new(unknown).hint(format!("{LIST_ADMIN}, or pass --identity {at}=MSPID:FILE"))
             );
         };
         identities.push((at, enrolment.clone()));
@@ -156,7 +159,7 @@ async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Fai
     Ok(nodes)
 }
 
-/// The node of a consenter, if it is ready for the migration.
+/// Returns the node of a consenter. Fails if the node is not ready for the migration.
 fn require_running<'a>(
     nodes: &'a RunningNodes,
     entry: &Consenter,
@@ -165,20 +168,21 @@ fn require_running<'a>(
     let (address, channel) = (address(entry), current.channel_id());
     let Some(node) = nodes.of(entry) else {
         return Err(Failure::new(format!(
-            "consenter {address} cannot be reached, and the migration needs all consenters"
+            "consenter {address} cannot be reached; the migration requires all consenters to be reachable"
         ))
         .hint(format!(
-            "start it, or remove it (ordain config remove-consenter). If it runs, {LIST_ADMIN}"
+            "start the node, or remove it (ordain config remove-consenter). If it is already running, {LIST_ADMIN}"
         )));
     };
     match node.keys() {
         Some(keys) if keys.has_new_enrolment_key || keys.has_new_tls_key => Err(Failure::new(format!(
-            "consenter {address} has new keys that it does not use yet"
+            "consenter {address} has new keys that are not yet in use"
         ))
         .hint("run ordain config rotate first")),
         Some(keys) if keys.channels.iter().all(|listed| listed.name != channel.as_str()) => Err(
-            Failure::new(format!("consenter {address} does not order channel {channel}"))
-                .hint("let it join (ordain channel join), and wait until ordain status shows no lag"),
+            Failure::new(format!("consenter {address} is not ordering channel {channel}")).hint(
+                "join the node to the channel (ordain channel join), and wait until ordain status shows no lag",
+            ),
         ),
         _ => Ok(node),
     }
@@ -196,7 +200,8 @@ pub(super) async fn verify(
     let mut unverified = Vec::new();
     for entry in &orderer.consenters {
         let node = require_running(&nodes, entry, current)?;
-        // A genesis block has no signer. The block that starts maintenance mode has one, and is checked before the type changes.
+        // A genesis block has no signer. The block that starts maintenance mode does have a signer, which is checked
+        // before the consensus type changes.
         if node.enrolment().is_none() && !node.serves_blocks() {
             unverified.push(address(entry));
         }
@@ -211,14 +216,14 @@ pub(super) async fn verify(
         );
         if members - unverified.len() < quorum(next) {
             return Err(Failure::new(what)
-                .hint("list their admin listeners, or their addresses for clients, in the connection file"));
+                .hint("list their admin listeners or client addresses in the connection file"));
         }
         warnings.push(what);
     }
     Ok(warnings)
 }
 
-/// Peers of a channel without it refuse the blocks that BFT orders.
+/// Returns the step that enables `V3_0`, if needed. Without this capability, peers reject BFT blocks.
 fn missing_capability(current: &Bundle) -> Option<Step> {
     let consensus = &current.orderer().consensus_type;
     let is_missing = consensus.kind == ETCDRAFT && !current.capabilities().v3();
@@ -242,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_names_its_consenter() {
+    fn identity_argument_requires_consenter_address() {
         let read: ConsenterIdentity = "[::1]:7050=OrdererMSP:a=b/cert.pem".parse().unwrap();
         assert_eq!(read.address.to_string(), "[::1]:7050");
         assert_eq!(read.enrolment.msp_id, "OrdererMSP");

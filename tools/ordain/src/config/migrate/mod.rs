@@ -1,5 +1,5 @@
-//! Changes of the consensus type: several updates in a row. Each starts from the config in force, so an interrupted migration
-//! can be continued.
+//! Consensus type migration as a sequence of updates. Each update is computed from the current config, so an
+//! interrupted migration can be resumed.
 //!
 //! ```text
 //! old type ─▶ old type, maintenance ─▶ new type, maintenance ─▶ new type
@@ -34,11 +34,12 @@ pub(super) use bft::Args as ToBft;
 pub(super) use raft::Args as ToRaft;
 
 /// Appended to a failure while clients are refused.
-const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave it with ordain config \
-                              maintenance off";
+const IN_MAINTENANCE: &str = "; the channel is in maintenance mode: run the command again, or leave maintenance mode with ordain config \
+     maintenance off";
 /// Advice if the new BFT members order nothing.
-const NOT_ORDERING: &str = "the type is BFT now, and a quorum must run it: restart the nodes of Fabric. ordain doctor names \
-                            other causes; for wrong identities see docs/operating/bft.md#wrong-identities";
+const NOT_ORDERING: &str = "the consensus type is now BFT, so a quorum of nodes must be running BFT; restart any Fabric nodes. Run \
+     ordain doctor to check for other causes; for incorrect identities, see \
+     docs/operating/bft.md#wrong-identities";
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
@@ -52,7 +53,8 @@ struct MigrationArgs {
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
-    /// How long to retry each update while the node cannot accept it yet, and then to wait for its block.
+    /// How long to retry each update while the node is not ready to accept it, and how long to wait for its block
+    /// afterwards.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
     wait_max: Duration,
     #[command(flatten)]
@@ -87,7 +89,7 @@ impl Step {
     }
 }
 
-/// The steps that are left from type `from` to type `to`. `change` makes the one between.
+/// Returns the remaining steps from type `from` to type `to`. `change` builds the step that changes the type.
 fn remaining(
     now: &ConsensusType,
     (from, to): (&str, &str),
@@ -102,16 +104,16 @@ fn remaining(
         ConsensusState::Maintenance if kind == to => Ok(vec![Step::maintenance(false)]),
         ConsensusState::Normal if kind == to => Ok(Vec::new()),
         _ => Err(Failure::new(format!(
-            "a channel of consensus type {kind} in state {state} cannot be moved to {to}"
+            "cannot migrate a channel of consensus type {kind} in state {state} to {to}"
         ))),
     }
 }
 
 impl MigrationArgs {
-    /// Connects, and reads the config in force.
+    /// Connects and reads the current config.
     async fn open(self) -> Result<(Migration, Bundle), Failure> {
         if !self.dry_run {
-            let instead = "give --yes to migrate without confirmation, or --dry-run to see the steps";
+            let instead = "pass --yes to migrate without confirmation, or --dry-run to see the steps";
             prompt::require_terminal(self.yes, "submit", instead)?;
         }
         let session = Session::log_in(Login::resolve(self.connection)?.into_orderer()).await?;
@@ -145,7 +147,7 @@ impl Migration {
         }))
     }
 
-    /// Submits the steps, each once the one before is in a block. Returns their blocks.
+    /// Submits each step after the previous one is committed. Returns their blocks.
     async fn submit_all(
         &self,
         current: &Bundle,
@@ -169,7 +171,7 @@ impl Migration {
             for step in steps {
                 eprintln!("  {}", step.description);
             }
-            send::confirm(&format!("do this to channel {}", current.channel_id()))?;
+            send::confirm(&format!("apply these steps to channel {}", current.channel_id()))?;
         }
         for step in steps {
             let block = self.submit(step).await.map_err(|failure| {
@@ -184,7 +186,7 @@ impl Migration {
         Ok(ordered)
     }
 
-    /// Makes and checks every update, so that clients are not refused for a migration that cannot finish.
+    /// Builds and validates every update up front, so that a migration that cannot finish never locks clients out.
     async fn rehearse(&self, current: &Bundle, steps: &[Step]) -> Result<(), Failure> {
         let mut config = Bundle::new(current.channel_id().clone(), current.config().clone())?;
         for step in steps {
@@ -203,7 +205,7 @@ impl Migration {
         Ok(())
     }
 
-    /// The signed update of a step; none if `current` needs none.
+    /// Returns the signed update for a step, or `None` if `current` already includes the change.
     fn prepare(&self, step: &Step, current: &Bundle) -> Result<Option<UpdateEnvelope>, Failure> {
         let edited = (step.edit)(current.config().clone())?;
         let Some(mut update) = task::compute(current, &edited)? else {
@@ -214,7 +216,7 @@ impl Migration {
         Ok(Some(update))
     }
 
-    /// Submits one update, made from the current config, and waits for its block.
+    /// Submits one update, computed from the current config, and waits for its block.
     async fn submit(&self, step: &Step) -> Result<Option<OrderedUpdate>, Failure> {
         let current = self.session.config().await?.bundle;
         let Some(update) = self.prepare(step, &current)? else {
@@ -249,7 +251,8 @@ fn is_move_to_bft(current: &Bundle, next: &Bundle) -> bool {
     next.orderer().is_bft() && !current.orderer().is_bft()
 }
 
-/// An identity that cannot read the channel in maintenance mode could not finish the migration.
+/// Rejects identities outside the orderer organisations. An identity that cannot read the channel in maintenance mode
+/// could not finish the migration.
 fn refuse_outsider(session: &Session, current: &Bundle) -> Result<(), Failure> {
     let own = session.identity.msp_id();
     let organisations = &current.orderer().organizations;
@@ -258,10 +261,10 @@ fn refuse_outsider(session: &Session, current: &Bundle) -> Result<(), Failure> {
     }
     let ids: Vec<_> = organisations.values().map(|org| org.msp_id.as_str()).collect();
     Err(Failure::usage(format!(
-        "the identity of the connection is of {own}, and in maintenance mode only orderer organisations are let in"
+        "the connection's identity belongs to {own}, but only orderer organisations have access in maintenance mode"
     ))
     .hint(format!(
-        "give --msp and --msp-id of an administrator of {}",
+        "pass the --msp and --msp-id of an administrator of {}",
         ids.join(" or ")
     )))
 }
@@ -273,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_goes_on_wherever_it_was_interrupted() {
+    fn interrupted_migration_resumes_at_any_step() {
         let left = |kind: &str, state| {
             let consensus = ConsensusType {
                 kind: kind.to_owned(),

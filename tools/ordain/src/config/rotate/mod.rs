@@ -5,7 +5,7 @@
 //!                                        its channels can spare it ─▶ update each ─▶ it switches keys ─▶ it orders again
 //! ```
 //!
-//! Each step follows from what the nodes say at that moment, so the command keeps no state and can be repeated.
+//! Each step is derived from the nodes' current state, so the command is stateless and can be repeated.
 
 mod lag;
 mod node;
@@ -24,32 +24,33 @@ use crate::{Failure, admin_tls, output, prompt};
 use node::Node;
 use update::Update;
 
-/// Rotate the keys of nodes: update all their channels, one node at a time.
+/// Rotate node keys by updating all of each node's channels, one node at a time.
 ///
-/// First replace the certificates and keys while the nodes run, for example with ordain crypto renew --new-key. The nodes keep using
-/// the old keys. For each node, the command waits until its channels have a quorum without it, updates their configs, switches the
-/// node to the new TLS keys, and waits until it orders again. Only a new enrolment key on a BFT channel needs a restart, which the
-/// command then asks for.
+/// First replace the certificates and keys while the nodes are running, for example with ordain crypto renew --new-key.
+/// The nodes keep using the old keys. For each node, the command waits until the node's channels have a quorum without
+/// it, updates their configs, switches the node to the new TLS keys, and waits until the node resumes ordering. A
+/// restart is only required for a new enrolment key on a BFT channel; the command then prompts for one.
 ///
-/// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners. The command connects as the
-/// nodes' administrator if the file refers to one; otherwise give --msp and --msp-id of an orderer organisation.
+/// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners. The command
+/// connects as the nodes' administrator if the file refers to one; otherwise pass --msp and --msp-id of an orderer
+/// organisation.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew --new-key orderer1 orderer2 orderer3
   ordain config rotate --dry-run
   ordain config rotate
 
-  One node, where other organisations must sign too:
+  A single node, when other organisations must also sign:
     ordain config rotate orderer0.example.com:7050 -c connection.json --sign-as admin/msp --output updates")]
 pub(super) struct Args {
-    /// Nodes, by their addresses in the connection file [default: all with an admin listener].
+    /// Addresses of the nodes, as listed in the connection file [default: all nodes with an admin listener].
     #[arg(value_name = "HOST:PORT")]
     nodes: Vec<String>,
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP folder. May be repeated [default: the identity of the
     /// connection file, and the administrators of its organisation and of the nodes if needed].
     #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
     sign_as: Vec<SignAs>,
-    /// Write the updates for the next node into this folder for others to sign, and submit nothing.
+    /// Write the updates for the next node to this folder for others to sign, instead of submitting them.
     #[arg(long, value_name = "DIR", help_heading = "Signing")]
     output: Option<PathBuf>,
     /// Show the steps and exit.
@@ -65,7 +66,7 @@ pub(super) struct Args {
     connection: NodeArgs,
 }
 
-/// What all steps work with.
+/// Context shared by all steps.
 struct Rotation {
     login: Login,
     sign_as: Vec<SignAs>,
@@ -76,7 +77,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let submits = !self.dry_run && self.output.is_none();
         if submits {
-            let instead = "give --yes to rotate without confirmation, or --dry-run to see the steps";
+            let instead = "pass --yes to rotate without confirmation, or --dry-run to see the steps";
             prompt::require_terminal(self.yes, "rotate", instead)?;
         }
         let names_identity = self.connection.names_identity();
@@ -87,10 +88,10 @@ impl Args {
             sign_as: self.sign_as,
             timeout: self.timeout,
         };
-        let (nodes, unasked) = rotation.survey(&self.nodes).await?;
+        let (nodes, unchecked) = rotation.survey(&self.nodes).await?;
         match (nodes.first(), &self.output) {
-            (None, _) if unasked.is_empty() => {
-                eprintln!("nothing to rotate: the configs have the nodes' keys");
+            (None, _) if unchecked.is_empty() => {
+                eprintln!("nothing to rotate: the configs already have the nodes' keys");
             }
             (None, _) => {}
             (Some(first), Some(folder)) => rotation.write_updates(first, folder).await?,
@@ -113,12 +114,12 @@ impl Args {
             "nodes": steps.collect::<Vec<_>>(),
             "rotated": submits && !nodes.is_empty(),
             "written": self.output.as_ref().filter(|_| !nodes.is_empty()).map(|folder| folder.to_string_lossy()),
-            "unchecked": unasked,
+            "unchecked": unchecked,
         }))?;
-        if unasked.is_empty() {
+        if unchecked.is_empty() {
             return Ok(());
         }
-        let text = format!("the keys of {} were not looked at", unasked.join(", "));
+        let text = format!("the keys of {} were not checked", unchecked.join(", "));
         Err(Failure::new(text).hint("see the warnings above, and run this command again"))
     }
 }
@@ -127,30 +128,35 @@ fn require_signatures(is_signed: bool) -> Result<(), Failure> {
     if is_signed {
         return Ok(());
     }
-    Err(Failure::new("signatures are missing, so nothing was submitted")
-        .hint("add them with --sign-as, or write the updates to a folder with --output DIR and let others sign them"))
+    Err(
+        Failure::new("signatures are missing, so nothing was submitted").hint(
+            "add the signatures with --sign-as, or write the updates to a folder with --output DIR and have \
+             others sign them",
+        ),
+    )
 }
 
 impl Rotation {
-    /// The nodes with something to do, in the order for it; and those that did not say.
+    /// Returns the nodes that need rotation, in rotation order, and the addresses of the nodes that could not be
+    /// queried.
     async fn survey(&self, named: &[String]) -> Result<(Vec<Node>, Vec<String>), Failure> {
-        let (mut nodes, mut unasked) = (Vec::new(), Vec::new());
+        let (mut nodes, mut unchecked) = (Vec::new(), Vec::new());
         for (address, admin) in node::admins(&self.login.file, named)? {
             match Node::ask(address.clone(), admin, &self.login.file).await {
                 Ok(node) => nodes.extend(node.has_work().then_some(node)),
                 Err(failure) => {
                     let next = failure.next().map(|next| format!("; {next}"));
                     output::warn(&[format!("{address}: {failure}{}", next.unwrap_or_default())]);
-                    unasked.push(address);
+                    unchecked.push(address);
                 }
             }
         }
-        nodes.sort_by_key(Node::turn);
-        Ok((nodes, unasked))
+        nodes.sort_by_key(Node::rotation_order);
+        Ok((nodes, unchecked))
     }
 
-    /// Makes and checks every update, so that none is submitted if a later one would be refused. Returns whether all have the
-    /// signatures that they need.
+    /// Builds and validates every update, so that none is submitted if a later one would be rejected. Returns whether
+    /// all updates have the required signatures.
     async fn show_steps(&self, nodes: &[Node]) -> Result<bool, Failure> {
         let mut is_signed = true;
         for node in nodes {
@@ -167,7 +173,7 @@ impl Rotation {
         Ok(is_signed)
     }
 
-    /// If a node may have stopped just now, waits until the channels to be updated no longer count it as active.
+    /// If a node may have just stopped, waits until the channels to be updated no longer list it as active.
     async fn wait_out_lag(&self, nodes: &[Node]) -> Result<(), Failure> {
         let Some(silent) = lag::silent_node(&self.login.file).await? else {
             return Ok(());
@@ -181,7 +187,8 @@ impl Rotation {
         }
         if let Some(lag) = longest {
             eprintln!(
-                "the admin listener of {silent} does not answer: waiting {lag:?}, until the channels know who is active"
+                "the admin listener of {silent} is not responding; waiting {lag:?} for the channels to \
+                 refresh their active members"
             );
             tokio::time::sleep(lag).await;
         }
@@ -192,7 +199,7 @@ impl Rotation {
         self.wait_out_lag(nodes).await?;
         for node in nodes {
             self.rotate(node).await.map_err(|failure| {
-                let again = "run this command again: it goes on where it stopped";
+                let again = "run this command again to resume";
                 let next = failure
                     .next()
                     .map_or(again.to_owned(), |next| format!("{next}. Then {again}"));
@@ -210,21 +217,21 @@ impl Rotation {
         }
         node.wait_until_spared(&outdated, self.timeout).await?;
         for channel in outdated {
-            // Made anew, since the config may have changed during the wait.
+            // Recompute the update, because the config may have changed during the wait.
             if let Some(update) = Update::prepare(self, node, channel).await? {
                 update.submit(node, channel, self.timeout).await?;
                 output::step(format!(
-                    "{address}: the config of {} has its new keys",
+                    "{address}: updated the config of {} with the new keys",
                     channel.keys.name
                 ))?;
             }
         }
         node.switch_keys().await?;
         node.wait_until_back(self.timeout).await?;
-        output::step(format!("{address}: takes part in its channels with the new keys"))
+        output::step(format!("{address}: active in its channels with the new keys"))
     }
 
-    /// Only one node's: each update is for one version of a config.
+    /// Writes the updates for a single node, because each update applies to one config version.
     async fn write_updates(&self, node: &Node, folder: &Path) -> Result<(), Failure> {
         let mut is_written = false;
         for channel in node.outdated() {
@@ -240,12 +247,15 @@ impl Rotation {
         let (address, folder) = (&node.address, folder.display());
         if is_written {
             eprintln!(
-                "next, for each file in {folder}: ordain config sign FILE --channel NAME, by the others. When all are signed, \
-                 and ordain status shows all nodes ready: ordain config submit FILE --channel NAME.\n\
-                 Then at once: ordain config rotate {address}. Until then that node may only follow these channels."
+                "next, for each file in {folder}, have the other signers run: ordain config sign FILE \
+                 --channel NAME. When all files are signed and ordain status shows that all nodes are ready, \
+                 run: ordain config submit FILE --channel NAME.\nThen immediately run: ordain config rotate \
+                 {address}. Until then, that node may be unable to vote in these channels."
             );
         } else {
-            eprintln!("the configs have the new keys of {address}; next: ordain config rotate {address}");
+            eprintln!(
+                "the configs already contain the new keys of {address}; next: ordain config rotate {address}"
+            );
         }
         Ok(())
     }

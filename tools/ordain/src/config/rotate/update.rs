@@ -23,16 +23,17 @@ use crate::{Failure, consenters};
 pub(super) struct Update {
     pub(super) session: Session,
     pub(super) envelope: UpdateEnvelope,
-    /// Whose signatures could complete it; none if it has enough.
+    /// Signers that could complete the update, or `None` if it has enough signatures.
     pub(super) missing_signers: Option<String>,
     /// How long the channel may list a stopped member as active.
     pub(super) lag: Option<Duration>,
-    /// Of the config that it changes.
+    /// Sequence number of the config that the update changes.
     sequence: ConfigSeq,
 }
 
 impl Update {
-    /// Computes and signs it; none if the channel has the keys already, and the node has not seen that yet.
+    /// Computes and signs the update. Returns `None` if the channel already has the keys but the node has not seen that
+    /// config yet.
     pub(super) async fn prepare(
         rotation: &Rotation,
         node: &Node,
@@ -48,7 +49,7 @@ impl Update {
     async fn compute(rotation: &Rotation, node: &Node, channel: &Channel) -> Result<Option<Self>, Failure> {
         let mut login = rotation.login.clone();
         login.file.channel = channel.id.to_string();
-        // The node itself stops serving the channel with this update.
+        // Try this node last, because the update makes it stop serving the channel.
         login.file.orderers.sort_by_key(|one| one.address == node.address);
         let session = Session::log_in(login).await?;
         let current = session.config().await?.bundle;
@@ -81,14 +82,17 @@ impl Update {
             kinds.join(", ")
         )];
         if channel.needs_node() {
-            parts.push("with so few consenters it orders nothing until the node is back".to_owned());
+            parts.push(
+                "the channel has too few consenters to keep a quorum, and will stall until the node is back"
+                    .to_owned(),
+            );
         }
         let missing = self.missing_signers.as_ref();
-        parts.extend(missing.map(|signers| format!("lacks signatures of {signers}")));
+        parts.extend(missing.map(|signers| format!("missing signatures from {signers}")));
         parts.join("; ")
     }
 
-    /// Submits it, and waits until it is in force.
+    /// Submits the update and waits until it takes effect.
     pub(super) async fn submit(
         &self,
         node: &Node,
@@ -97,23 +101,24 @@ impl Update {
     ) -> Result<(), Failure> {
         let send = SendArgs::without_waiting(time_max);
         send.send(&self.session, self.sequence, &self.envelope).await?;
-        // The node may miss the block, since the others refuse it from then on; or it is the only one that can be asked.
-        let is_in_force = async || {
+        // Check both the node and the channel. The node may miss the block, because the other nodes reject its old keys
+        // after the update; or it may be the only node available.
+        let is_applied = async || {
             let is_changed = |config: &Bundle| {
                 let edited = edit(config, &node.keys, &channel.keys);
                 edited.is_ok_and(|edited| edited == *config.config())
             };
-            let is_in_force = node.has_update(channel).await
+            let is_applied = node.has_update(channel).await
                 || self
                     .session
                     .config()
                     .await
                     .is_ok_and(|config| is_changed(&config.bundle));
-            is_in_force
+            is_applied
                 .then_some(())
-                .ok_or_else(|| "it is in no block yet".to_owned())
+                .ok_or_else(|| "the update is not committed yet".to_owned())
         };
-        wait_for(&format!("the update of {}", channel.id), time_max, is_in_force).await
+        wait_for(&format!("the update of {}", channel.id), time_max, is_applied).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Bob's own swap channel ends through his arbitrators.
+//! Tests closing Bob's own swap channel through his arbitrators.
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -36,7 +36,9 @@ async fn subscribe(agent: &Agent, place: usize) -> BoxStream<'static, CloseEvent
 }
 
 async fn all(events: BoxStream<'static, CloseEvent>) -> Vec<CloseEvent> {
-    timeout(TIMEOUT, events.collect()).await.expect("it is resolved")
+    timeout(TIMEOUT, events.collect())
+        .await
+        .expect("the swap channel should be resolved")
 }
 
 /// Both ledgers have recorded the payout of state `version`, and no contract is left.
@@ -160,5 +162,20 @@ async fn older_final_state_on_one_ledger_closes_the_other() {
     let agent = start(market, 2).await;
     let closed = || agent.arbitrators[1].history().get(&agent.market.id()).unwrap();
     until(|| closed().is_some_and(|closed| closed.version == 2)).await;
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn close_starts_both_disputes_while_the_disk_is_full() {
+    let agent = start(Market::opened(bob()), 2).await;
+    agent.members.iter().for_each(|member| member.own_file.fill());
+    let (swaps, id) = (agent.swaps.clone(), agent.market.id());
+    let closing = tokio::spawn(async move { swaps.close(&id).await });
+    agent.until_registered(2).await;
+    assert!(!closing.is_finished(), "the close is not durable");
+    agent.members.iter().for_each(|member| member.own_file.free());
+    timeout(TIMEOUT, closing).await.unwrap().unwrap().unwrap();
+    agent.end_dispute();
+    assert_history(&agent, [CloseKind::Local; 2], 2).await;
     agent.stop().await;
 }

@@ -41,8 +41,7 @@ impl Market {
             chain.fold = Fold::new(ChannelTag(*genesis.hash()), Rules::default());
             let mut setup = chain.setup();
             list(&mut setup, swap_channel::NAME);
-            assert_eq!(chain.send(vec![chain.signed_setup(&setup)]), [Code::Ok]);
-            chain.send(Vec::new());
+            assert_eq!(chain.activate(&setup), Code::Ok);
             for key in &keys {
                 chain.issue(key.account(), DEPOSIT);
             }
@@ -157,7 +156,7 @@ impl Market {
         for member in &members {
             arbitrators.push(start_arbitrator(&member.payments).await);
         }
-        // Without TLS, all connections have the organisation without a name.
+        // Without TLS, every connection has the empty organisation name.
         let ledger = |member: &Bob| SwapLedger::new("ledger", &member.payments, &[String::new()]);
         let swaps = Swaps::start(members.iter().map(ledger).collect()).unwrap();
         Agent {
@@ -181,7 +180,7 @@ fn balances(version: u64) -> Balances {
 async fn start_arbitrator(payments: &Payments) -> ChainArbitrator {
     let member = &payments.0;
     let arbitrator = ChainArbitrator::new(arbitrator::Parts {
-        life: member.life.clone(),
+        life: member.task_group.clone(),
         key: bob(),
         replica: member.replica.clone(),
         submitter: member.submitter.clone(),
@@ -191,7 +190,7 @@ async fn start_arbitrator(payments: &Payments) -> ChainArbitrator {
     });
     arbitrator.start(Ct::new()).await.unwrap();
     member
-        .life
+        .task_group
         .spawn(payments.clone().serve_closes(arbitrator.clone()));
     arbitrator
 }

@@ -1,4 +1,4 @@
-//! What a module of one's own lets organisations vote on, and what happens when it fails.
+//! Resolution types of custom modules, and their failures.
 
 use super::{THREE, both};
 use crate::fold::{BlockCtx, Code, Message, Module, StateTx};
@@ -8,7 +8,7 @@ use crate::modules::resolution::{ResolutionConfig, attempt};
 use crate::testing::Chain;
 use crate::wire::resolution::{Item, Outcome};
 
-/// A module whose members vote on what it notes. Some of it cannot be carried out.
+/// A module that stores notes approved by vote. Some notes fail to execute.
 struct Notes;
 
 const NOTES: &str = "notes";
@@ -32,9 +32,9 @@ fn with_notes() -> Rules {
             let times: u64 = state.read(text).unwrap_or_default();
             state.write(text, &(times + 1));
             state.tell("Noted", &times);
-            assert!(text != b"panic", "as it was told");
+            assert!(text != b"panic", "injected failure");
             if text == b"error" {
-                return Err("as it was told".into());
+                return Err("injected failure".into());
             }
             Ok(())
         },
@@ -53,7 +53,7 @@ fn note(text: &'static str, attempt: u64) -> Item {
     }
 }
 
-/// With the module in force.
+/// Creates a channel with the module active.
 fn noting() -> Chain {
     let mut chain = channel(with_notes(), &THREE);
     let mut setup = setup(&chain, &[]);
@@ -61,13 +61,12 @@ fn noting() -> Chain {
         name: NOTES.to_owned(),
         version: 1,
     });
-    assert_eq!(chain.send(vec![chain.signed_setup(&setup)]), [Code::Ok]);
-    chain.send(Vec::new());
+    assert_eq!(chain.activate(&setup), Code::Ok);
     chain
 }
 
 #[test]
-fn a_module_of_ones_own_carries_out_what_was_voted_for() {
+fn custom_module_executes_a_passed_resolution() {
     let mut chain = noting();
     assert_eq!(both(&mut chain, &note("hello", 1)), [Code::Ok, Code::Ok]);
     assert_eq!(chain.read(|state| state.read_of::<u64>(NOTES, b"hello")), Some(1));
@@ -75,7 +74,7 @@ fn a_module_of_ones_own_carries_out_what_was_voted_for() {
 }
 
 #[test]
-fn a_type_is_there_as_long_as_its_module() {
+fn type_exists_only_while_its_module_is_active() {
     let mut chain = channel(with_notes(), &THREE);
     assert_eq!(
         both(&mut chain, &note("hello", 1)),
@@ -83,16 +82,16 @@ fn a_type_is_there_as_long_as_its_module() {
     );
     let mut chain = noting();
     chain.send(vec![vote("bank", 1, vec![note("hello", 1)])]);
-    set_voters(&mut chain, &[]); // and without the module
+    set_voters(&mut chain, &[]); // the new setup also drops the module
     let approve = vote("north", 1, vec![short(&note("hello", 1))]);
     assert_eq!(chain.send(vec![approve]), [Code::Ok]);
     assert!(is_open(&chain, &note("hello", 1)), "nobody can carry it out");
 }
 
 #[test]
-fn a_function_that_fails_undoes_its_own_writes_alone_is_on_record_and_can_be_tried_again() {
+fn failed_function_is_rolled_back_recorded_and_retryable() {
     for (text, reason) in [
-        ("error", "as it was told"),
+        ("error", "injected failure"),
         ("panic", "its function has panicked"),
     ] {
         let mut chain = noting();
@@ -103,8 +102,8 @@ fn a_function_that_fails_undoes_its_own_writes_alone_is_on_record_and_can_be_tri
             chain.read(read)
         });
         assert_eq!(noted, [Some(1), None, Some(1)]);
-        let told = chain.events.iter().filter(|event| event.kind == "Noted");
-        assert_eq!(told.count(), 2);
+        let emitted = chain.events.iter().filter(|event| event.kind == "Noted");
+        assert_eq!(emitted.count(), 2);
         let failed = (Outcome::Failed, 1, reason.to_owned());
         assert!(outcomes(&chain).contains(&failed), "{:?}", outcomes(&chain));
         let id = short(&note(text, 1)).id;

@@ -1,0 +1,128 @@
+//! Checks whether folders can be created and addresses can be bound.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::{TcpListener, ToSocketAddrs as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use client::diagnostics::{Code, Finding, Severity};
+use rustix::fs::{Access, access};
+
+use super::report::{ok, problem, warning};
+use crate::config::{DiskGuard, Listen};
+use crate::server::disk_guard::free_bytes;
+
+/// Returns a problem if `folder`, which is under the folder set by `key`, exists but cannot be used.
+pub(super) fn unusable(key: &str, folder: &Path) -> Option<Finding> {
+    if !folder.exists() {
+        return None;
+    }
+    let finding = self::folder(key, folder);
+    (finding.severity == Severity::Problem).then_some(finding)
+}
+
+/// Whether this process can write to the `folder` of `key`, or create it.
+pub(super) fn folder(key: &str, folder: &Path) -> Finding {
+    let shown = folder.display();
+    let Some(there) = existing(folder) else {
+        return problem(
+            Code::FolderUnusable,
+            format!("{key}: no parent folder of {shown} exists"),
+        );
+    };
+    if !there.is_dir() {
+        return problem(
+            Code::FolderUnusable,
+            format!("{key}: {} is not a folder", there.display()),
+        );
+    }
+    let writable = access(there, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK);
+    match writable {
+        Err(error) => problem(
+            Code::FolderUnusable,
+            format!(
+                "{key}: the current user cannot write to {}: {error}",
+                there.display()
+            ),
+        ),
+        Ok(()) if there == folder => ok(format!("{key}: {shown} is writable")),
+        Ok(()) => ok(format!("{key}: {shown} will be created at startup")),
+    }
+}
+
+/// Returns a warning for each file system with too little free space for intake, labelled with the key of its first
+/// folder.
+pub(super) fn low_disks(folders: &[(&str, &Path)], guard: &DiskGuard) -> Vec<Finding> {
+    let mut seen = BTreeSet::new();
+    folders
+        .iter()
+        .filter(|(_, folder)| device(folder).is_none_or(|device| seen.insert(device)))
+        .filter_map(|(key, folder)| low_disk_warning(key, folder, guard))
+        .collect()
+}
+
+fn device(folder: &Path) -> Option<u64> {
+    Some(existing(folder)?.metadata().ok()?.dev())
+}
+
+fn low_disk_warning(key: &str, folder: &Path, guard: &DiskGuard) -> Option<Finding> {
+    let free = free_bytes(existing(folder)?).ok()?;
+    (free < guard.resume_free_bytes).then(|| {
+        warning(
+            Code::DiskLow,
+            format!(
+                "{key}: only {} MB free; the node rejects envelopes below {} MB (General.DiskGuard.MinFree)",
+                free >> 20,
+                guard.min_free_bytes >> 20
+            ),
+        )
+    })
+}
+
+/// The folder, or the nearest parent that exists.
+fn existing(folder: &Path) -> Option<&Path> {
+    let above = folder.ancestors().map(|one| {
+        // The parent of a relative path is the working directory.
+        if one.as_os_str().is_empty() {
+            Path::new(".")
+        } else {
+            one
+        }
+    });
+    above.into_iter().find(|one| one.exists())
+}
+
+/// Whether `listen` is an address of this machine with a free port.
+pub(in crate::tools) fn address(listener: &str, listen: &Listen) -> Finding {
+    let (host, port) = listen.target();
+    let at = match (host, port).to_socket_addrs().map(|mut found| found.next()) {
+        Ok(Some(at)) => at,
+        Ok(None) => {
+            return problem(
+                Code::AddressUnresolved,
+                format!("the {listener} listener: {host} does not resolve to any address"),
+            );
+        }
+        Err(error) => {
+            return problem(
+                Code::AddressUnresolved,
+                format!("the {listener} listener: cannot resolve {host}: {error}"),
+            );
+        }
+    };
+    let free = format!("the {listener} listener: {listen} is free");
+    match TcpListener::bind(at) {
+        Ok(_) => ok(free),
+        Err(error) if error.kind() == ErrorKind::AddrInUse => warning(
+            Code::PortInUse,
+            format!("the {listener} listener: {listen} is in use, which is expected if the node is running"),
+        ),
+        // Without IPv6, fall back to all IPv4 interfaces, as the node does at startup.
+        Err(_) if listen.is_wildcard() && TcpListener::bind(("0.0.0.0", port)).is_ok() => ok(free),
+        Err(error) => problem(
+            Code::CannotListen,
+            format!("the {listener} listener: cannot listen on {listen}: {error}"),
+        ),
+    }
+}

@@ -1,0 +1,267 @@
+//! Performs a dry run of the node's startup steps.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Instant, SystemTime};
+
+use client::diagnostics::{Code, Finding};
+use configtx::identity::SigningIdentity;
+use ledger::factory::INDEX;
+use logging::format::Format;
+use logging::spec::Spec;
+
+use super::archive;
+use super::names;
+use super::places;
+use super::report::{ok, problem, warning};
+use crate::cluster::Cluster;
+use crate::cluster::catchup::Puller;
+use crate::config::{Config, Environment, Listen, ServerTls};
+use crate::server::expiry::{files, warnings::ExpiryWarnings};
+use crate::server::foreign;
+use crate::server::local_msp::{self, LocalMspError};
+use crate::server::tls_files;
+use crate::tls::{Acceptor, OwnPairs, TlsError};
+
+/// Folders in `FileLedger.Location` that the node opens at startup. Any of them may belong to another user.
+const DATA_FOLDERS: [&str; 4] = ["chains", INDEX, "pendingops/join", "pendingops/remove"];
+
+/// Runs all checks in startup order.
+pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
+    let mut findings = vec![logging(environment)];
+    findings.extend(log_format(environment));
+    findings.extend(identity(config));
+    findings.extend(listeners(config));
+    findings.push(calls(config));
+    findings.extend(folders(config));
+    if let Some(location) = &config.ledger.archive {
+        findings.extend(archive::findings(location, &config.ledger.location, environment));
+    }
+    findings.extend(dates(config));
+    for (code, texts) in [
+        (Code::KeyFileExposed, tls_files::exposed_keys(config)),
+        (Code::FileUnreadable, tls_files::unread_authorities(config)),
+    ] {
+        findings.extend(texts.into_iter().map(|text| warning(code.clone(), text)));
+    }
+    findings.extend(names::certificates_without_names(config));
+    findings
+}
+
+fn tls_code(error: &TlsError) -> Code {
+    match error {
+        TlsError::Unreadable { .. } => Code::FileUnreadable,
+        TlsError::Missing { .. } | TlsError::Broken { .. } => Code::InvalidCertificateFile,
+        TlsError::Pair { .. } => Code::KeyMismatch,
+        TlsError::NoClientRoots | TlsError::Library(_) => Code::InvalidSetting,
+    }
+}
+
+fn msp_code(error: &LocalMspError) -> Code {
+    match error {
+        LocalMspError::Unreadable { .. } | LocalMspError::Empty { .. } => Code::FileUnreadable,
+        LocalMspError::NoCertificate { .. } => Code::InvalidCertificateFile,
+        LocalMspError::NoKey { .. } => Code::SigningKeyMissing,
+        LocalMspError::Token(_) => Code::HsmFailing,
+    }
+}
+
+fn logging(environment: &Environment) -> Finding {
+    let text = environment.get("FABRIC_LOGGING_SPEC").map_or("", String::as_str);
+    match Spec::parse(text) {
+        Ok(spec) => ok(format!("FABRIC_LOGGING_SPEC: {spec}")),
+        Err(error) => problem(Code::InvalidSetting, error.to_string()),
+    }
+}
+
+fn log_format(environment: &Environment) -> Option<Finding> {
+    let text = environment.get("FABRIC_LOGGING_FORMAT")?;
+    let error = Format::parse(text, false).err()?;
+    Some(problem(Code::InvalidSetting, error.to_string()))
+}
+
+/// Checks the node's identity and the files needed to fetch blocks.
+fn identity(config: &Config) -> Vec<Finding> {
+    let general = &config.general;
+    let identity = match local_msp::load(general) {
+        Ok(identity) => Arc::new(identity),
+        Err(error) => return vec![problem(msp_code(&error), format!("{}: {error}", error.setting()))],
+    };
+    let subject = identity.certificate().subject().to_owned();
+    let mut findings = vec![ok(format!(
+        "General.LocalMSPDir: loaded the certificate and private key for {subject} of {}",
+        general.local_msp_id
+    ))];
+    findings.extend(
+        general
+            .bccsp
+            .pkcs11
+            .as_ref()
+            .map(|token| signature(&identity, &token.label)),
+    );
+    if let Some(token) = &general.bccsp.pkcs11
+        && let Err(error) = sdk::pkcs11::check_label(token)
+    {
+        findings.push(warning(
+            Code::HsmFailing,
+            format!("General.BCCSP.PKCS11: {error}"),
+        ));
+    }
+    let puller = OwnPairs::read(general).and_then(|own| Puller::load(general, &own, identity));
+    if let Err(error) = puller {
+        findings.push(problem(
+            tls_code(&error),
+            format!("invalid TLS configuration for block requests to other orderers: {error}"),
+        ));
+    }
+    findings
+}
+
+/// Times one signature of the HSM, in a session that is open already.
+fn signature(identity: &SigningIdentity, label: &str) -> Finding {
+    let began = Instant::now();
+    match identity.try_sign(b"how long does it take?") {
+        Ok(_) => ok(format!(
+            "General.BCCSP.PKCS11: token {label:?} created a signature in {:.1} ms",
+            began.elapsed().as_secs_f64() * 1000.0
+        )),
+        Err(error) => problem(Code::HsmFailing, format!("General.BCCSP.PKCS11: {error}")),
+    }
+}
+
+/// Checks the client certificate and CAs for outgoing calls.
+fn calls(config: &Config) -> Finding {
+    let general = &config.general;
+    let cluster = OwnPairs::read(general).and_then(|own| Cluster::new(general, &own, Arc::default()));
+    match (cluster, config.general.lack_for_cluster()) {
+        (Err(error), _) => problem(
+            tls_code(&error),
+            format!("invalid TLS configuration for calls to other orderers: {error}"),
+        ),
+        (Ok(_), Some(lack)) => warning(
+            Code::SuspiciousSetting,
+            format!("this node cannot participate in multi-orderer channels: {lack}"),
+        ),
+        (Ok(_), None) => ok("the certificate, key and CAs for calls to other orderers are valid"),
+    }
+}
+
+/// A listener of the node.
+pub(in crate::tools) struct Listener<'a> {
+    pub name: &'static str,
+    pub listen: &'a Listen,
+    tls: Option<&'a ServerTls>,
+    is_http: bool,
+}
+
+pub(in crate::tools) fn all_listeners(config: &Config) -> Vec<Listener<'_>> {
+    let (general, admin, operations) = (&config.general, &config.admin, &config.operations);
+    let listener = |name, listen, tls, is_http| Listener {
+        name,
+        listen,
+        tls,
+        is_http,
+    };
+    let cluster = general.cluster.listener.as_ref();
+    let all = [
+        Some(listener("general", &general.listen, general.tls.as_ref(), false)),
+        cluster.map(|cluster| listener("cluster", &cluster.listen, Some(&cluster.tls), false)),
+        Some(listener("admin", &admin.listen, admin.tls.as_ref(), true)),
+        Some(listener(
+            "operations",
+            &operations.listen,
+            operations.tls.as_ref(),
+            true,
+        )),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+fn listeners(config: &Config) -> Vec<Finding> {
+    let all = all_listeners(config);
+    let mut findings = Vec::new();
+    for (at, place) in all.iter().enumerate() {
+        let (name, listen) = (place.name, place.listen);
+        let same = all[..at]
+            .iter()
+            .find(|other| other.listen == listen && listen.port != 0);
+        if let Some(other) = same {
+            let text = format!(
+                "the {} listener and the {name} listener have the same address, {listen}",
+                other.name
+            );
+            findings.push(problem(Code::InvalidSetting, text));
+        } else {
+            findings.push(places::address(name, listen));
+        }
+        findings.extend(tls(config, place));
+    }
+    findings
+}
+
+fn tls(config: &Config, place: &Listener<'_>) -> Option<Finding> {
+    let (time_max, name) = (config.general.connection_timeout, place.name);
+    let settings = place.tls?;
+    let acceptor = if place.is_http {
+        Acceptor::for_http(Some(settings), time_max)
+    } else {
+        Acceptor::for_grpc(Some(settings), time_max)
+    };
+    Some(match acceptor {
+        Ok(_) => ok(format!(
+            "the TLS certificate and key of the {name} listener match"
+        )),
+        Err(error) => problem(
+            tls_code(&error),
+            format!("invalid TLS configuration for the {name} listener: {error}"),
+        ),
+    })
+}
+
+fn folders(config: &Config) -> Vec<Finding> {
+    let consensus = &config.consensus;
+    let all: [(&str, &Path); 3] = [
+        ("FileLedger.Location", &config.ledger.location),
+        ("Consensus.WALDir", &consensus.wal_dir),
+        ("Consensus.SnapDir", &consensus.snap_dir),
+    ];
+    let mut findings: Vec<Finding> = all
+        .iter()
+        .map(|(key, folder)| places::folder(key, folder))
+        .collect();
+    let inside = DATA_FOLDERS.map(|name| config.ledger.location.join(name));
+    findings.extend(
+        inside
+            .iter()
+            .filter_map(|folder| places::unusable("FileLedger.Location", folder)),
+    );
+    if let Err(error) = foreign::refuse(config) {
+        findings.push(problem(Code::ForeignData, error.to_string()));
+    }
+    if let Some(guard) = &config.general.disk_guard {
+        findings.extend(places::low_disks(&all, guard));
+    }
+    findings
+}
+
+/// Returns the certificate warnings that the node would log, one per certificate, since listeners often share one.
+fn dates(config: &Config) -> Vec<Finding> {
+    let (now, mut all) = (SystemTime::now(), files::all(config));
+    let mut seen = BTreeSet::new();
+    all.retain(|one| seen.insert((one.subject.clone(), one.serial.clone())));
+    let mut watch = ExpiryWarnings::new(config.general.cluster.certificate_warning_time);
+    let due = watch.due(&all, now);
+    let first = all.iter().min_by_key(|dated| dated.not_after);
+    match first {
+        Some(first) if due.is_empty() => vec![ok(format!(
+            "{} certificates are valid; the first to expire is the {first}, on {}",
+            all.len(),
+            first.end()
+        ))],
+        _ => due
+            .into_iter()
+            .map(|text| warning(Code::CertificateValidity, text))
+            .collect(),
+    }
+}

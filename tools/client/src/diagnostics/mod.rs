@@ -1,0 +1,30 @@
+//! Finds problems of a cluster, with advice: nodes, clocks, certificates, and consenters that cannot be reached.
+//!
+//! ```text
+//! status ──> nodes ───────────┐
+//! config block ──> channel ───┼──> Finding, Finding, ... ──> Diagnosis ──> text, JSON
+//!        └─> dial (each consenter, as a peer would)
+//! ```
+//!
+//! | module | holds |
+//! |---|---|
+//! | `code` | the stable codes of findings, and the advice for each |
+//! | `finding` | findings, and their text |
+//! | [`nodes`] | problems that nodes report, with advice |
+//! | [`channel`] | the consenters of a config, and their certificates |
+//! | `history` | channels that no node serves from their first block on |
+//! | [`policies`] | policies that name unknown organisations, and a size limit that blocks updates |
+//! | [`dial`] | a TLS handshake that reports an invalid certificate instead of failing |
+//!
+//! Nothing is changed.
+
+pub mod channel;
+mod code;
+pub mod dial;
+mod finding;
+mod history;
+pub mod nodes;
+pub mod policies;
+
+pub use code::Code;
+pub use finding::{Diagnosis, Finding, Severity};

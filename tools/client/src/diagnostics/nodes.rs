@@ -1,0 +1,321 @@
+//! Problems that nodes report, with advice, and differences between their clocks and versions.
+
+use std::collections::BTreeSet;
+
+use super::code::CERTIFICATE_RENEWAL;
+use super::{Code, Finding, Severity};
+use crate::operations::{Certificate, Reason};
+use crate::status::{ALIVE, ChannelStatus, ClusterStatus, NodeStatus};
+
+/// Separates a node's message from its suggested next step.
+const NEXT: &str = "; next: ";
+/// Larger differences get a warning: they do not affect the cluster, but confuse anyone who compares logs.
+const CLOCK_MS_FEW: i64 = 2_000;
+/// Larger differences make requests fail: the time window of deliver requests is 15 min by default.
+const CLOCK_MS_MANY: i64 = 5 * 60 * 1000;
+
+/// All findings about the nodes.
+pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
+    let of_nodes = status.nodes.iter().flat_map(of_node);
+    of_nodes
+        .chain(differences(status))
+        .chain(super::history::findings(status))
+        .collect()
+}
+
+/// Returns findings about differences between the nodes' clocks and versions.
+pub fn differences(status: &ClusterStatus) -> Vec<Finding> {
+    let (clocks, versions) = (clocks(&status.nodes), versions(&status.nodes));
+    clocks.into_iter().chain(versions).collect()
+}
+
+fn of_node(node: &NodeStatus) -> Vec<Finding> {
+    let place = format!("node {}", node.node);
+    let error = node.error.as_deref().unwrap_or("no response");
+    if !node.answered() {
+        return vec![Finding::problem(Code::NodeUnreachable, place, error)];
+    }
+    let mut findings = Vec::new();
+    if node.state == ALIVE {
+        let what = match &node.error {
+            Some(error) => format!("the node is alive, but its channels cannot be listed: {error}"),
+            None => "the node is alive, but its channels cannot be listed: no admin listener is specified"
+                .to_owned(),
+        };
+        findings.push(Finding::warning(Code::AdminUnreachable, &place, what));
+    } else if node.error.is_some() {
+        findings.push(Finding::warning(Code::OperationsUnreachable, &place, error));
+    }
+    findings.extend(node.reasons.iter().map(|reason| of_reason(&place, reason)));
+    for channel in &node.channels {
+        let place = format!("channel {} at {}", channel.said.info.name, node.node);
+        findings.extend(of_channel(&place, channel));
+    }
+    if findings.is_empty() {
+        let channels = node.channels.len();
+        let unknown = node.note.as_ref().map(|text| format!("; {text}"));
+        findings.push(Finding::ok(
+            place,
+            format!(
+                "ready, with {channels} channel{}{}",
+                if channels == 1 { "" } else { "s" },
+                unknown.unwrap_or_default()
+            ),
+        ));
+    }
+    findings
+}
+
+/// Returns the problems of a channel on a node.
+pub fn of_channel(place: &str, channel: &ChannelStatus) -> Vec<Finding> {
+    let reasons = channel.said.reasons.iter();
+    reasons.map(|reason| of_reason(place, reason)).collect()
+}
+
+/// Returns the certificates that the nodes already warn about.
+pub fn expiring(status: &ClusterStatus) -> Vec<&Certificate> {
+    let is_reported = |node: &NodeStatus, certificate: &Certificate| {
+        let mut reasons = node.reasons.iter();
+        reasons.any(|reason| {
+            reason.code.starts_with("certificate_") && reason.message.contains(&certificate.not_after)
+        })
+    };
+    let mut certificates = Vec::new();
+    for node in &status.nodes {
+        certificates.extend(
+            node.certificates
+                .iter()
+                .filter(|certificate| is_reported(node, certificate)),
+        );
+    }
+    certificates
+}
+
+/// Returns the description of a problem and the next step.
+pub fn explain(reason: &Reason) -> (&str, &str) {
+    // A next step in the message is more specific than the advice for its code.
+    let own = reason.message.split_once(NEXT);
+    own.unwrap_or_else(|| (&reason.message, next_step(&reason.code)))
+}
+
+/// Converts a reason to a finding: a problem if the reason is blocking, and a warning otherwise.
+pub fn of_reason(place: &str, reason: &Reason) -> Finding {
+    let (what, next) = explain(reason);
+    let severity = if reason.blocking {
+        Severity::Problem
+    } else {
+        Severity::Warning
+    };
+    Finding::new(severity, Code::Reported(reason.code.clone()), place, what).with_next(next)
+}
+
+/// Advice for a reason of `/readyz`.
+fn next_step(code: &str) -> &'static str {
+    match code {
+        "starting" => "wait until the node has opened its channels; the log shows the progress",
+        "stopping" => "restart the node if the shutdown was unintended",
+        "disk_full" | "disk_low" => {
+            "free some space or enlarge the file system: the node then resumes automatically. For files that \
+             may be deleted, see docs/operating/operations.md"
+        }
+        "disk_hangs" => "check the disk (dmesg, iostat); restarting the node will not help",
+        "certificate_expired" | "certificate_expires" => CERTIFICATE_RENEWAL,
+        "unreadable" => "restore the file or its permissions before restarting the node",
+        "quarantined" => {
+            "the other channels are not affected. Fix the cause, then restart the node. If the channel's \
+             blocks are corrupt and other nodes have copies, run ordain channel remove and then ordain \
+             channel join, passing -c and this node's --admin address to both"
+        }
+        "damaged_block" => {
+            "if other nodes in the channel are running, wait for this node to fetch the block from them. If \
+             no node has the block, see docs/operating/recover.md#damaged-blocks"
+        }
+        "retention_stalled" => "docs/operating/retention.md#when-the-archive-fails",
+        "removing" => "if the removal does not finish, run ordain channel remove again to resume it",
+        "onboarding" => {
+            "wait for the node to catch up. If the height does not increase, check that this node can reach \
+             the channel's orderer endpoints"
+        }
+        "behind" => {
+            "check that this node can reach the channel's orderer endpoints and that they still serve the channel"
+        }
+        "two_histories" => {
+            "find out which node was restored to an older disk state, decide which history to keep, and \
+             rebuild the nodes that diverge from it; see docs/operating/recover.md"
+        }
+        "channel_missing" => {
+            "if the node never joined the channel, run ordain channel join with -c and this node's --admin \
+             address. If the node's data was lost, do the same for a BFT channel; for a Raft channel, see \
+             docs/operating/recover.md#a-lost-disk"
+        }
+        "not_taking_part" => {
+            "remove the node from the channel's consenters and add it again: ordain config remove-consenter HOST:PORT, then \
+             ordain config add-consenter HOST:PORT --tls-cert FILE (docs/operating/recover.md#a-lost-raft-log)"
+        }
+        "no_leader" | "no_quorum" => {
+            "start enough members to form a quorum; run ordain doctor to list the unreachable members"
+        }
+        "member_missing" => "investigate the unresponsive member before another member fails",
+        _ => "check the node's log",
+    }
+}
+
+/// Compares the nodes' clocks with each other, not with this machine's clock.
+fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
+    let clocks: Vec<(&str, i64)> = nodes
+        .iter()
+        .filter_map(|node| Some((node.node.as_str(), node.clock_ms?)))
+        .collect();
+    let (first, last) = (
+        clocks.iter().min_by_key(|(_, clock)| *clock)?,
+        clocks.iter().max_by_key(|(_, clock)| *clock)?,
+    );
+    let apart = last.1.saturating_sub(first.1);
+    let seconds = format!("{}.{} s", apart / 1000, apart % 1000 / 100);
+    if apart <= CLOCK_MS_FEW {
+        let ours = clocks.iter().map(|(_, clock)| clock.saturating_abs()).min()?;
+        if ours > CLOCK_MS_FEW {
+            let what = format!(
+                "this machine's clock differs from all nodes' clocks by {} s",
+                ours / 1000
+            );
+            return Some(
+                Finding::warning(Code::ClockSkew, "clocks", what)
+                    .with_next("check time synchronisation on this machine"),
+            );
+        }
+        return Some(Finding::ok(
+            "clocks",
+            format!("within {seconds}, as measured from this host"),
+        ));
+    }
+    let what = format!("{} is {seconds} ahead of {}", last.0, first.0);
+
+    Some(if apart > CLOCK_MS_MANY {
+        Finding::problem(Code::ClockSkew, "clocks", what)
+    } else {
+        Finding::warning(Code::ClockSkew, "clocks", what)
+    })
+}
+
+fn versions(nodes: &[NodeStatus]) -> Option<Finding> {
+    let versions: BTreeSet<&str> = nodes.iter().filter_map(|node| node.version.as_deref()).collect();
+    (versions.len() > 1).then(|| {
+        let versions: Vec<&str> = versions.into_iter().collect();
+        let what = format!("the nodes run different versions: {}", versions.join(", "));
+        Finding::warning(Code::VersionSkew, "versions", what)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::status::Verdict;
+
+    fn node(name: &str, clock_ms: i64) -> NodeStatus {
+        NodeStatus {
+            node: name.to_owned(),
+            state: "ready".to_owned(),
+            version: Some("0.1.0".to_owned()),
+            clock_ms: Some(clock_ms),
+            ..NodeStatus::default()
+        }
+    }
+
+    fn findings_for(nodes: Vec<NodeStatus>) -> Vec<Finding> {
+        findings(&ClusterStatus {
+            verdict: Verdict::Well,
+            nodes,
+            missing_channel: None,
+        })
+    }
+
+    #[test]
+    fn healthy_nodes_get_ok_findings() {
+        let findings = findings_for(vec![node("a", 0), node("b", 100)]);
+        assert!(
+            findings.iter().all(|finding| finding.severity == Severity::Ok),
+            "{findings:?}"
+        );
+        assert_eq!(findings[0].what, "ready, with 0 channels");
+    }
+
+    #[test]
+    fn clock_skew_is_reported() {
+        for (ahead, severity, what) in [
+            (1_000, Severity::Ok, "within 1.0 s"),
+            (3_500, Severity::Warning, "b is 3.5 s ahead of a"),
+            (600_000, Severity::Problem, "b is 600.0 s ahead of a"),
+        ] {
+            let finding = clocks(&[node("a", 0), node("b", ahead)]).unwrap();
+            assert_eq!(finding.severity, severity, "{finding:?}");
+            assert!(finding.what.starts_with(what), "{finding:?}");
+        }
+        let finding = clocks(&[node("a", 9_000), node("b", 9_500)]).unwrap();
+        assert!(
+            finding
+                .what
+                .contains("this machine's clock differs from all nodes' clocks by 9 s"),
+            "{finding:?}"
+        );
+    }
+
+    #[test]
+    fn each_reason_has_advice() {
+        let mut broken = node("a", 0);
+        broken.reasons = vec![Reason {
+            code: "disk_low".to_owned(),
+            message: "blocks in /data: 5 MiB free".to_owned(),
+            blocking: false,
+        }];
+        let findings = findings_for(vec![broken]);
+        assert_eq!(findings[0].severity, Severity::Warning);
+        assert!(findings[0].next.as_ref().unwrap().contains("free some space"));
+    }
+
+    #[test]
+    fn unresponsive_node_is_a_problem() {
+        let gone = NodeStatus {
+            node: "a".to_owned(),
+            state: crate::status::UNREACHABLE.to_owned(),
+            error: Some("connection refused".to_owned()),
+            ..NodeStatus::default()
+        };
+        let findings = findings_for(vec![gone]);
+        assert_eq!(findings[0].severity, Severity::Problem);
+        assert_eq!(findings[0].what, "connection refused");
+    }
+
+    #[test]
+    fn fabric_orderer_is_healthy_only_with_known_channels() {
+        let fabric = |state: &str| NodeStatus {
+            state: state.to_owned(),
+            note: Some("it has no /readyz".to_owned()),
+            ..node("a", 0)
+        };
+        let findings = findings_for(vec![fabric("ready")]);
+        assert_eq!(findings[0].severity, Severity::Ok);
+        assert_eq!(findings[0].what, "ready, with 0 channels; it has no /readyz");
+        let findings = findings_for(vec![fabric(ALIVE)]);
+        assert_eq!(findings[0].severity, Severity::Warning);
+        assert!(
+            findings[0].next.as_ref().unwrap().contains("--admin"),
+            "{findings:?}"
+        );
+    }
+
+    #[test]
+    fn version_skew_produces_warning() {
+        let newer = NodeStatus {
+            version: Some("0.2.0".to_owned()),
+            ..node("b", 0)
+        };
+        let findings = findings_for(vec![node("a", 0), newer]);
+        let versions = findings
+            .iter()
+            .find(|finding| finding.place == "versions")
+            .unwrap();
+        assert_eq!(versions.what, "the nodes run different versions: 0.1.0, 0.2.0");
+    }
+}

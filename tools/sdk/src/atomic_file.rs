@@ -1,0 +1,104 @@
+//! Replaces a file so that a crash leaves either its old content or the complete new content.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::ErrorKind::{InvalidInput, PermissionDenied};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// A temporary file beside its target. It is deleted if it is dropped without a [`commit`](Self::commit).
+#[derive(Debug)]
+pub struct AtomicFile {
+    file: File,
+    temporary: PathBuf,
+    target: PathBuf,
+    directory_sync_is_optional: bool,
+}
+
+impl AtomicFile {
+    /// Creates a temporary file named `target` plus `suffix`, replacing any leftover from a crash.
+    pub fn create(target: &Path, suffix: &str, mode: u32) -> io::Result<Self> {
+        let mut name = target.file_name().unwrap_or_default().to_owned();
+        name.push(suffix);
+        let temporary = target.with_file_name(name);
+        let _ = fs::remove_file(&temporary); // any relevant error is reported when the file is created below
+        let mut options = OpenOptions::new();
+        Ok(Self {
+            file: options.write(true).create_new(true).mode(mode).open(&temporary)?,
+            temporary,
+            target: target.to_owned(),
+            directory_sync_is_optional: false,
+        })
+    }
+
+    /// Like [`create`](Self::create), for the output of a command. The user may choose a directory that cannot be synced,
+    /// such as a write-only directory or one on a network file system.
+    pub fn create_output(target: &Path, suffix: &str, mode: u32) -> io::Result<Self> {
+        let mut file = Self::create(target, suffix, mode)?;
+        file.directory_sync_is_optional = true;
+        Ok(file)
+    }
+
+    /// The temporary file.
+    pub fn file(&self) -> &File {
+        &self.file
+    }
+
+    /// Writes `content` and commits.
+    pub fn write(mut self, content: &[u8]) -> io::Result<()> {
+        self.file.write_all(content)?;
+        self.commit()
+    }
+
+    /// Durably replaces the target.
+    pub fn commit(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(&self.temporary, &self.target)?;
+        sync_parent(&self.target).or_else(|error| match error.kind() {
+            PermissionDenied | InvalidInput if self.directory_sync_is_optional => Ok(()),
+            _ => Err(error),
+        })
+    }
+}
+
+impl Drop for AtomicFile {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.temporary); // already gone after a commit
+    }
+}
+
+/// Durably renames a file that is already synced.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_parent(to)
+}
+
+/// Makes the creation, renaming or removal of `path` durable.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn target_changes_only_on_commit_without_leftovers() {
+        let folder = tempfile::tempdir().unwrap();
+        let target = folder.path().join("file");
+        let create = || AtomicFile::create(&target, ".new", 0o600).unwrap();
+        fs::write(folder.path().join("file.new"), "left by a crash").unwrap();
+        create().write(b"first").unwrap();
+        create().file().write_all(b"abandoned").unwrap();
+        assert_eq!(fs::read(&target).unwrap(), b"first");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn directory_that_cannot_be_synced_is_an_error() {
+        let error = sync_parent(Path::new("/proc/version")).unwrap_err();
+        assert_eq!(error.kind(), InvalidInput);
+    }
+}
