@@ -61,6 +61,11 @@ pub(crate) fn create(path: &Path) -> Result<AccountKey, KeyFileError> {
         path.ancestors()
             .take(2)
             .try_for_each(sdk::atomic_file::sync_parent)
+            .or_else(|error| match error.kind() {
+                // An unreadable folder already existed, so its entry needs no sync.
+                io::ErrorKind::PermissionDenied => Ok(()),
+                _ => Err(error),
+            })
     });
     written.map_err(io_error(path))?;
     Ok(key)
