@@ -3,8 +3,6 @@
 //! | module | contents |
 //! |---|---|
 //! | [`fixture`] | real processes to test against: binaries, folders, ports, identities, channels |
-//! | [`sim`] | whole Raft and BFT clusters, simulated from a seed |
-//! | [`invariants`] | properties that the simulated clusters must satisfy |
 //! | [`oracle`] | comparison of the responses to clients with the contents of the blocks |
 //!
 //! The test suites are in `tests/tests`, and each suite lists its modules. Run a suite with `cargo suite NAME [WORD]`.
@@ -16,7 +14,7 @@
 //! | `agents` | members of a channel with their agents: money, payment channels, paid requests |
 //! | `pages` | the commands in the manual, run verbatim |
 //! | `conformance` | the vectors of `tests/vectors`, run through the code paths of the node |
-//! | `simulation` | simulated clusters, one per seed |
+//! | `simulation` | simulated clusters, one per seed; in the crate `simulation` |
 //! | `compatibility` | consistency of the docs with the code: rules and their tests, crate dependencies, links, message texts |
 //! | `hsm` | nodes, `ordain` and agents with their keys in a token; needs `softhsm2` |
 //! | `root` | cut links, full disks, an installation; needs root |
@@ -32,6 +30,4 @@
 #![warn(clippy::self_named_module_files)]
 
 pub mod fixture;
-pub mod invariants;
 pub mod oracle;
-pub mod sim;

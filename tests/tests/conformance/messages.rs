@@ -19,8 +19,8 @@ use protos::wire::raftpb::{self, MessageType};
 use protos::{BlockNumber, ConsenterId};
 use serde::Deserialize;
 use serde_json::Value;
-use tests::sim::kernel::Material;
-use tests::sim::raft::config::{Checks, Configs, consenters, core_config};
+use simulation::kernel::Material;
+use simulation::raft::config::{Checks, Configs, consenters, core_config};
 
 use crate::findings::Findings;
 use crate::vectors::{Base64, Folder, parse};

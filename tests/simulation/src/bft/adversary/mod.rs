@@ -1,0 +1,249 @@
+//! The adversary that controls all Byzantine members.
+//!
+//! Each Byzantine member runs a normal core, so that it follows the protocol's state. The adversary replaces or drops the
+//! messages of that core, separately for each receiver. The members share their knowledge, but sign only with their own keys.
+//!
+//! | file | behaviour |
+//! |---|---|
+//! | `votes` | equivocation: two proposals for one sequence, and votes for both |
+//! | `evidence` | forged or stale view data, and new views that differ by receiver |
+//! | `flood` | more messages than a member may retain |
+//! | `noise` | replays, altered numbers, non-canonical encodings, random and oversized bytes |
+
+mod evidence;
+mod flood;
+mod noise;
+mod votes;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use consensus::{ClusterMessage, MessageKind};
+use prost::Message as _;
+use protos::ConsenterId;
+use protos::wire::smartbftprotos::message::Content;
+use protos::wire::smartbftprotos::{Message, Proposal, Signature, SignedViewData, ViewData};
+
+use super::checks::Checks;
+use super::{Bft, NODES, format};
+use crate::kernel::{Micros, Process, Rng, Run, World};
+use votes::Equivocation;
+
+/// How many items of each kind the adversary retains for reuse.
+const HISTORY_LEN: usize = 60;
+
+pub(super) struct Adversary {
+    rng: Rng,
+    /// The strategy of each node.
+    strategies: Vec<Strategy>,
+    /// The equivocations, keyed by view and sequence.
+    forks: BTreeMap<(u64, u64), Equivocation>,
+    /// View data that any Byzantine member has received.
+    view_data: VecDeque<SignedViewData>,
+    proposals: VecDeque<Proposal>,
+    /// Commit signatures, with the digest of their proposal.
+    signatures: VecDeque<(String, Signature)>,
+    /// Messages that Byzantine cores have sent.
+    sent: VecDeque<Bytes>,
+    /// Earlier view data of Byzantine members.
+    own_view_data: VecDeque<ViewData>,
+}
+
+/// The rate of each misbehaviour of one member, per mille. A seed sets some rates to 0.
+#[derive(Clone, Debug, Default)]
+struct Strategy {
+    /// As leader, sends a second proposal to some members.
+    equivocates: u64,
+    /// Commits before it is prepared.
+    commits_early: u64,
+    withholds_commits: u64,
+    /// Votes for unknown proposals or with invalid signatures.
+    corrupts_votes: u64,
+    /// Forges view data and new views.
+    forges: u64,
+    /// In every view change, claims the proposal that the fewest members have, to keep the view change from completing.
+    claims_minority_proposal: bool,
+    /// Drops all messages to some members for a while.
+    drops: u64,
+    alters_numbers: u64,
+    /// Corrupts encodings.
+    garbles: u64,
+    sends_unsolicited: u64,
+    /// The receivers to which the member currently sends no messages.
+    ignored: [bool; NODES],
+}
+
+impl Strategy {
+    fn draw(rng: &mut Rng) -> Self {
+        // Some members concentrate on causing a fork.
+        if rng.chance(250) {
+            return Self {
+                equivocates: 1000,
+                commits_early: rng.pick(&[0, 1000]),
+                withholds_commits: rng.pick(&[0, 1000]),
+                forges: rng.between(300, 1000),
+                claims_minority_proposal: rng.chance(250),
+                drops: rng.between(0, 500),
+                ..Self::default()
+            };
+        }
+        let mut rate = |max| rng.maybe_rate(400, max);
+        Self {
+            equivocates: rate(1000),
+            commits_early: rate(1000),
+            withholds_commits: rate(1000),
+            corrupts_votes: rate(200),
+            forges: rate(1000),
+            claims_minority_proposal: false,
+            drops: rate(600),
+            alters_numbers: rate(300),
+            garbles: rate(50),
+            sends_unsolicited: rate(1000),
+            ignored: [false; NODES],
+        }
+    }
+}
+
+/// The Byzantine member that is sending a message.
+struct Sender<'a> {
+    node: usize,
+    id: ConsenterId,
+    checks: &'a Checks,
+    /// How many envelopes clients have sent.
+    envelopes: usize,
+}
+
+impl Adversary {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        Self {
+            strategies: (0..NODES).map(|_| Strategy::draw(&mut rng)).collect(),
+            rng,
+            forks: BTreeMap::new(),
+            view_data: VecDeque::new(),
+            proposals: VecDeque::new(),
+            signatures: VecDeque::new(),
+            sent: VecDeque::new(),
+            own_view_data: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn strategy(&self, node: usize) -> &impl std::fmt::Debug {
+        &self.strategies[node]
+    }
+
+    /// Records a message that a Byzantine member has received.
+    pub(super) fn observe(&mut self, payload: &Bytes) {
+        let message = Message::decode(payload.clone()).ok();
+        match message.and_then(|message| message.content) {
+            Some(Content::ViewData(signed)) => remember(&mut self.view_data, signed),
+            Some(Content::NewView(message)) => {
+                for signed in message.signed_view_data {
+                    remember(&mut self.view_data, signed);
+                }
+            }
+            Some(Content::PrePrepare(message)) => {
+                if let Some(proposal) = message.proposal {
+                    remember(&mut self.proposals, proposal);
+                }
+            }
+            Some(Content::Commit(message)) => {
+                if let Some(signature) = message.signature {
+                    remember(&mut self.signatures, (message.digest, signature));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the messages that `receiver` gets in place of the core's message.
+    fn tamper(&mut self, sender: &Sender<'_>, receiver: usize, payload: &Bytes) -> Vec<Bytes> {
+        let content = Message::decode(payload.clone())
+            .ok()
+            .and_then(|message| message.content);
+        let Some(content) = content else {
+            return Vec::new();
+        };
+        remember(&mut self.sent, payload.clone());
+        if self.strategies[sender.node].ignored[receiver] {
+            return Vec::new();
+        }
+        let contents = match content {
+            Content::PrePrepare(_) | Content::Prepare(_) | Content::Commit(_) => {
+                self.votes(sender, receiver, content)
+            }
+            Content::ViewData(signed) => vec![Content::ViewData(self.forge_view_data(sender, signed))],
+            Content::NewView(message) => vec![Content::NewView(self.forge_new_view(sender, message))],
+            other => vec![self.alter_numbers(sender.node, other)],
+        };
+        let payloads = contents
+            .into_iter()
+            .map(|content| self.garble(sender.node, encode(content)));
+        payloads.collect()
+    }
+}
+
+fn encode(content: Content) -> Bytes {
+    let message = Message {
+        content: Some(content),
+    };
+    message.encode_to_vec().into()
+}
+
+/// Appends an item, evicting the oldest if the history is full.
+fn remember<T>(history: &mut VecDeque<T>, item: T) {
+    if history.len() == HISTORY_LEN {
+        history.pop_front();
+    }
+    history.push_back(item);
+}
+
+impl World<Bft> {
+    /// Sends the adversary's replacement for a message of a Byzantine node's core.
+    pub(super) fn send_tampered(&mut self, node: usize, receiver: usize, kind: MessageKind, payload: &Bytes) {
+        let Some(Process {
+            member: Some(member),
+            state,
+            ..
+        }) = &self.nodes[node].process
+        else {
+            return;
+        };
+        let sender = Sender {
+            node,
+            id: member.id,
+            checks: state,
+            envelopes: self.envelopes,
+        };
+        for payload in self.protocol.adversary.tamper(&sender, receiver, payload) {
+            self.transmit_payload(node, receiver, kind, payload);
+        }
+    }
+
+    /// Periodically sends messages that the Byzantine node's core has not produced.
+    pub(super) fn schedule_unsolicited(&mut self, run: Run, delay: Micros) {
+        self.schedule_for(run, delay, |world, run| {
+            world.send_unsolicited(run);
+            Ok(())
+        });
+    }
+
+    fn send_unsolicited(&mut self, run: Run) {
+        let delay = self.rng.millis(50, 800);
+        self.schedule_unsolicited(run, delay);
+        let Some(view) = self.member(run).map(|member| member.core.view()) else {
+            return;
+        };
+        for (receiver, payload) in self.protocol.adversary.unsolicited(run.node, &view) {
+            self.log(run.node, || {
+                format!("unsolicited to n{receiver}: {}", format::message(&payload))
+            });
+            self.transmit_payload(run.node, receiver, MessageKind::Append, payload);
+        }
+    }
+
+    fn transmit_payload(&mut self, from: usize, to: usize, kind: MessageKind, payload: Bytes) {
+        let metadata = Bytes::new();
+        self.transmit(from, to, kind, &ClusterMessage::Consensus { payload, metadata });
+    }
+}

@@ -1,0 +1,189 @@
+//! Steps the BFT core and executes its actions.
+
+use std::mem::take;
+
+use bytes::Bytes;
+use consensus::bft::core::{Action, Event};
+use consensus::bft::proposal::{self, BadProposal};
+use consensus::bft::records::Record;
+use consensus::bft::request::{Request, RequestId};
+use consensus::wal::{Identity, LogWrite};
+use consensus::{ClusterMessage, MessageKind};
+use protos::ConsenterId;
+use protos::wire::smartbftprotos::Proposal;
+
+use super::Bft;
+use super::config::owner;
+use crate::Bug;
+use crate::kernel::{Input, Process, Run, SimResult, World, violation};
+
+impl From<Input> for Event {
+    fn from(input: Input) -> Self {
+        match input {
+            Input::Tick => Self::Tick,
+            Input::Persisted(number) => Self::Persisted { number },
+            Input::BatchTimerFired(token) => Self::BatchTimerFired { token },
+            Input::Halt => Self::Halt,
+            Input::AllSubmitted => Self::AllSubmitted,
+        }
+    }
+}
+
+impl World<Bft> {
+    pub(super) fn step_core(&mut self, run: Run, event: Event) -> Vec<Action> {
+        let mut actions = Vec::new();
+        if let Some(Process {
+            member: Some(member),
+            state,
+            ..
+        }) = self.process(run)
+        {
+            member.core.step(event, state, &mut actions);
+            let view = member.core.view();
+            self.trace.record((view.view, view.sequence));
+        }
+        actions
+    }
+
+    pub(super) fn execute(&mut self, run: Run, action: Action) -> SimResult {
+        match action {
+            Action::Persist { number, write } => self.claim_and_persist(run, number, write)?,
+            Action::Send { to, kind, message } => self.send(run, to, kind, &message)?,
+            Action::SetPeers(peers) => self.with_member(run, |member| member.peers = peers),
+            Action::Judge {
+                token,
+                proposal,
+                expected,
+            } => {
+                self.with_member(run, |member| {
+                    member.state.validating.insert(token, (proposal, expected));
+                });
+                let delay = self.rng.duration(self.protocol.options.validation);
+                self.schedule_for(run, delay, move |world, run| world.validate(run, token));
+            }
+            Action::WriteBlock { number, block, .. } => self.write_block(run, number, block)?,
+            Action::CatchUp => {
+                let delay = self.rng.millis(1, 300);
+                self.schedule_for(run, delay, Self::catch_up);
+            }
+            Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
+            Action::Resolve { tickets, outcome } => self.resolve(run, tickets, &outcome)?,
+            // A simulated catch-up never waits for an unresponsive node, so there is nothing to cancel.
+            Action::EndCatchUp | Action::Notice(_) => {}
+            Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),
+            Action::Broken { reason } => return Err(format!("node {} is broken: {reason}", run.node)),
+            Action::End(ended) => self.end_chain(run, &ended)?,
+        }
+        Ok(())
+    }
+
+    fn claim_and_persist(&mut self, run: Run, number: u64, mut write: LogWrite) -> SimResult {
+        if let Some(bug) = self.bug {
+            write.entries.retain(|entry| {
+                !matches!(
+                    (bug, Record::decode(&entry.data)),
+                    (Bug::ProposalsNotPersisted, Ok(Record::Proposed { .. }))
+                        | (Bug::CommitsNotPersisted, Ok(Record::Commit(_)))
+                        | (Bug::ViewChangesNotPersisted, Ok(Record::ViewChange { .. }))
+                )
+            });
+        }
+        // As in the real driver, a log belongs to a member from its first record on.
+        self.with_member(run, |member| {
+            if !write.entries.is_empty() && take(&mut member.state.must_claim_log) {
+                write.resets |= member.state.must_reset_log;
+                write.identity = Some(Identity::new(member.id));
+            }
+        });
+        self.persist(run, number, write)
+    }
+
+    /// Validates a proposal against the current config.
+    fn validate(&mut self, run: Run, token: u64) -> SimResult {
+        let Some((proposal, expected)) = self
+            .member(run)
+            .and_then(|member| member.state.validating.remove(&token))
+        else {
+            return Ok(());
+        };
+        let checked = if self.has_bug(Bug::UncheckedProposals) {
+            unchecked(&proposal)
+        } else {
+            proposal::check(&proposal, &expected).map(|checked| (checked.requests, checked.entries))
+        };
+        let result = checked.map_err(violation).and_then(|(requests, entries)| {
+            if !self.has_bug(Bug::UncheckedEntries) {
+                self.state(run).check_entries(&entries)?;
+            }
+            Ok(requests)
+        });
+        self.step(run, Event::Judged { token, result })
+    }
+
+    fn send(&mut self, run: Run, to: ConsenterId, kind: MessageKind, message: &ClusterMessage) -> SimResult {
+        let peer = self
+            .member_of(run.node)
+            .and_then(|member| member.peers.iter().find(|peer| peer.id == to));
+        let Some(receiver) = peer.and_then(owner) else {
+            return Ok(());
+        };
+        let is_vote = match message {
+            ClusterMessage::Consensus { payload, .. } if self.nodes[run.node].is_byzantine => {
+                self.send_tampered(run.node, receiver, kind, payload);
+                return Ok(());
+            }
+            ClusterMessage::Consensus { payload, .. } => self.check_sent(run, payload)?,
+            ClusterMessage::Submit { .. } => false,
+        };
+        self.transmit(run.node, receiver, kind, message);
+        if is_vote && self.fails_after_vote() {
+            if !self.rng.chance(300) {
+                self.crash(run.node);
+            } else if let Some(wipe) = self.protocol.options.wipe {
+                self.lose_data(run.node, wipe)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn receive(&mut self, run: Run, sender: usize, message: ClusterMessage) -> SimResult {
+        let Some(from) = self.authenticate(run.node, sender) else {
+            return Ok(());
+        };
+        match message {
+            ClusterMessage::Consensus { payload, .. } => {
+                if self.nodes[run.node].is_byzantine {
+                    self.protocol.adversary.observe(&payload);
+                }
+                self.step(run, Event::Received { from, payload })
+            }
+            // The driver validates a forwarded envelope before the core sees it.
+            ClusterMessage::Submit { envelope, .. } => {
+                let checked = self.state(run).check_forwarded(envelope);
+                match checked.and_then(|submission| Request::new(submission).map_err(violation)) {
+                    Ok(request) => self.step(run, Event::Forwarded { from, request })?,
+                    Err(reason) => {
+                        self.log(run.node, || format!("refuses an envelope from {from}: {reason}"));
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the id under which `receiver` accepts messages from `sender`.
+    pub(super) fn authenticate(&mut self, receiver: usize, sender: usize) -> Option<ConsenterId> {
+        let peers = &self.nodes[receiver].process.as_ref()?.member.as_ref()?.peers;
+        let peer = peers.iter().find(|peer| owner(peer) == Some(sender))?;
+        if self.has_bug(Bug::UncheckedSenders) && self.nodes[sender].is_byzantine {
+            return Some(peers[self.rng.index(peers.len())].id);
+        }
+        Some(peer.id)
+    }
+}
+
+/// Extracts the requests and entries of a proposal without validating it.
+fn unchecked(proposal: &Proposal) -> Result<(Vec<RequestId>, Vec<Bytes>), BadProposal> {
+    let entries = proposal::into_block(proposal, &[])?.data.unwrap_or_default().data;
+    Ok((entries.iter().filter_map(RequestId::of).collect(), entries))
+}

@@ -1,0 +1,104 @@
+//! The parameters that a seed draws. Changing the order of the draws changes the meaning of every seed.
+
+use super::config::Settings;
+use super::faults::Wipe;
+use crate::kernel::{Fault, LinkQuality, Micros, Options, Rng};
+
+#[derive(Debug)]
+pub(super) struct BftOptions {
+    /// The number of Byzantine members. Byzantine and wiped members together number at most f.
+    pub(super) byzantine: usize,
+    pub(super) settings: Settings,
+    /// Minimum and maximum time to validate a proposal.
+    pub(super) validation: (Micros, Micros),
+    pub(super) wipe: Option<Wipe>,
+    /// Whether a Byzantine node floods a member at the end of the fault phase.
+    pub(super) flood: bool,
+}
+
+/// Returns f, the number of faulty members that a group of this size tolerates.
+pub(super) fn faulty_max(members: usize) -> usize {
+    (members.max(1) - 1) / 3
+}
+
+pub(super) fn draw(rng: &mut Rng) -> (Options<Wipe>, BftOptions) {
+    let members = rng.pick(&[4, 4, 4, 4, 5, 6, 7]);
+    let tolerated = faulty_max(members);
+    let byzantine = rng.index(tolerated + 1).max(rng.index(tolerated + 1));
+    let fault_duration = rng.millis(6_000, 20_000);
+    let settings = draw_settings(rng);
+    let links = LinkQuality {
+        delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 150, 400]))),
+        loss: rng.maybe_rate(500, 100),
+        duplicates: rng.maybe_rate(400, 80),
+        breaks: rng.maybe_rate(300, 40),
+    };
+    let sync = (Micros(100), Micros::millis(rng.pick(&[1, 10, 100])));
+    let validation = (Micros(50), Micros::millis(rng.pick(&[1, 50])));
+    let clock_drift = rng.maybe_rate(500, 250);
+    let crash_in_step = rng.maybe_rate(400, 200);
+    let crash_after_vote = rng.maybe_rate(400, 100);
+    let crashes = rng.maybe_interval(600, 1_000, 8_000);
+    let partitions = rng.maybe_interval(500, 1_000, 8_000);
+    let pauses = rng.maybe_interval(300, 1_000, 8_000);
+    let halts = rng.maybe_interval(400, 1_000, 8_000);
+    let mut faults = vec![
+        (Fault::Crash, crashes),
+        (Fault::PowerLoss, rng.maybe_interval(200, 3_000, 12_000)),
+        (Fault::Partition, partitions),
+        (Fault::Pause, pauses),
+        (Fault::Halt, halts),
+    ];
+    let slow_disks = rng.maybe_interval(300, 1_000, 6_000);
+    let updates = rng.maybe_interval(500, 800, 5_000);
+    let membership = rng.chance(500);
+    let wipe = (byzantine < tolerated && rng.chance(500))
+        .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::RestoreDisk]));
+    faults.extend(wipe.map(|wipe| (Fault::Protocol(wipe), Some(Micros(fault_duration.0 / 4)))));
+    faults.push((Fault::SlowDisk, slow_disks));
+    let bft = BftOptions {
+        byzantine,
+        settings,
+        validation,
+        wipe,
+        flood: byzantine > 0 && rng.chance(100),
+    };
+    let common = Options {
+        members,
+        fault_duration,
+        faults,
+        links,
+        sync,
+        clock_drift,
+        crash_in_step,
+        crash_after_vote,
+        updates,
+        membership,
+        burst_interval: rng.millis(50, 800),
+        burst_max: rng.between(1, 6),
+        broadcasts: Some(rng.pick(&[0, 300, 1000])),
+        repeats: rng.maybe_rate(500, 150),
+    };
+    (common, bft)
+}
+
+/// Timeouts are short, so that a short simulation covers many events. Some timeouts are short enough to depose honest
+/// leaders.
+pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
+    let shortest = rng.pick(&[500, 1_500, 1_500]);
+    Settings {
+        batch_count: rng.between(1, 12),
+        batch_bytes: rng.between(12_000, 40_000),
+        batch_interval: rng.between(10, 300),
+        pool_size: rng.pick(&[40, 400]),
+        forward_timeout: rng.between(500, 1_500),
+        complain_timeout: rng.between(shortest, 4_000),
+        resend_interval: rng.between(500, 1_500),
+        view_change_timeout: rng.between(shortest + 500, 5_000),
+        heartbeat_timeout: rng.between(shortest, 4_000),
+        heartbeat_count: rng.between(3, 6),
+        collect_timeout: rng.between(250, 1_000),
+        syncs_on_start: rng.chance(300),
+        speeds_up_view_change: rng.chance(300),
+    }
+}

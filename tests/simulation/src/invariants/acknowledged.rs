@@ -1,0 +1,387 @@
+//! Every acknowledgement is honoured, and no envelope appears in the chain more often than it was sent.
+//!
+//! - An outcome `Ok(n)` (level `committed`) means that the envelope is permanently in block n.
+//! - An accepted submission (level `accepted`) gets such an outcome, unless the node crashed first, left the channel,
+//!   or reports that a config dropped it. If the node shut down gracefully first, the envelope must still end up in a
+//!   block. Only configs can be dropped here, because no simulated config invalidates a client envelope. No submission
+//!   times out, because faults end long before the timeout.
+//! - Only a deliberate resubmission may put the same envelope into a block again. On BFT channels, equal submissions
+//!   are one request, which appears once unless a Byzantine leader repeats it.
+//!
+//! Source: `docs/spec/behaviour.md` §1.5; the two levels in `docs/architecture.md`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use consensus::ticket::{Outcome, TicketId};
+use consensus::{SubmissionKind, TicketError};
+use protos::wire::common::{Block, HeaderType};
+use protos::{BlockNumber, Envelope};
+
+use super::Violation;
+use crate::kernel::Run;
+
+/// Records all submissions and their outcomes.
+#[derive(Debug, Default)]
+pub struct Acknowledged {
+    /// Number of submissions of each envelope, keyed by [`identity`].
+    sent: BTreeMap<Bytes, u64>,
+    promises: BTreeMap<(Run, TicketId), Promise>,
+    /// Whether equal submissions count as one request.
+    shares_places: bool,
+}
+
+/// An accepted submission.
+#[derive(Debug)]
+struct Promise {
+    identity: Bytes,
+    kind: SubmissionKind,
+    state: State,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    Pending,
+    InBlock(BlockNumber),
+    /// The node shut down gracefully and saved the submission for its next run.
+    Left,
+    /// The submission was saved, and the run that resumed it reports it as ordered.
+    InSomeBlock,
+    /// The submission may or may not be in a block.
+    Open,
+    /// The submission is not in any block.
+    Dropped,
+}
+
+/// Counts of submissions by outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Envelopes sent, including repeats.
+    pub sent: u64,
+    pub accepted: usize,
+    /// Submissions acknowledged with a block number.
+    pub committed: usize,
+    /// Submissions that are neither in a block nor allowed to be lost.
+    pub pending: usize,
+}
+
+impl Acknowledged {
+    /// Creates the checker for a BFT channel.
+    pub fn of_requests() -> Self {
+        Self {
+            shares_places: true,
+            ..Self::default()
+        }
+    }
+
+    /// Records that a client sent an envelope. A config is identified by its update.
+    pub fn sent(&mut self, identity: Bytes) {
+        *self.sent.entry(identity).or_default() += 1;
+    }
+
+    /// Records that a node accepted a submission.
+    pub fn accepted(&mut self, run: Run, ticket: TicketId, kind: SubmissionKind, identity: Bytes) {
+        let state = State::Pending;
+        self.promises.entry((run, ticket)).or_insert(Promise {
+            identity,
+            kind,
+            state,
+        });
+    }
+
+    /// Records the outcome that a node reports for a submission.
+    pub fn resolved(&mut self, run: Run, ticket: TicketId, outcome: &Outcome) -> Result<(), Violation> {
+        let node = run.node;
+        let promise = self.promises.get_mut(&(run, ticket)).ok_or_else(|| {
+            format!(
+                "acknowledged: node {node} resolves ticket {} that it has not taken in",
+                ticket.0
+            )
+        })?;
+        let is_ending = promise.state == State::Open;
+        if promise.state != State::Pending && !is_ending {
+            return Err(format!(
+                "acknowledged: node {node} resolves ticket {} twice",
+                ticket.0
+            ));
+        }
+        let wrong = |what: &dyn std::fmt::Display| {
+            Err(format!("acknowledged: node {node}, ticket {}: {what}", ticket.0))
+        };
+        promise.state = match outcome {
+            Ok(number) => State::InBlock(*number),
+            Err(TicketError::Dropped { .. }) if promise.kind == SubmissionKind::Config => State::Dropped,
+            Err(TicketError::Unknown { .. } | TicketError::Halted) if is_ending => State::Open,
+            Err(error) => return wrong(error),
+        };
+        Ok(())
+    }
+
+    /// Records that a run crashed or left the channel. Its pending submissions may be lost, including those resumed
+    /// from earlier runs.
+    pub fn run_ended(&mut self, run: Run) {
+        self.left_is_lost(run.node);
+        self.change_all(run, &State::Pending, &State::Open);
+    }
+
+    /// Records a graceful shutdown with nothing pending except the submissions reported to [`left`](Self::left). All
+    /// submissions resumed from earlier runs are then ordered.
+    pub fn run_finished(&mut self, run: Run) {
+        for number in 0..run.number {
+            let earlier = Run { number, ..run };
+            self.change_all(earlier, &State::Left, &State::InSomeBlock);
+        }
+        self.change_all(run, &State::Pending, &State::Open);
+    }
+
+    /// Records a graceful shutdown that saves pending envelopes, both the run's own and those of earlier runs.
+    pub fn left(&mut self, run: Run) {
+        self.change_all(run, &State::Pending, &State::Left);
+    }
+
+    /// Records that the submissions saved by earlier runs of a node will not be resumed.
+    pub fn left_is_lost(&mut self, node: usize) {
+        for ((run, _), promise) in &mut self.promises {
+            if run.node == node && promise.state == State::Left {
+                promise.state = State::Open;
+            }
+        }
+    }
+
+    /// A saved config may be dropped without notification.
+    fn change_all(&mut self, run: Run, from: &State, to: &State) {
+        let of_run = (run, TicketId(0))..=(run, TicketId(u64::MAX));
+        for (_, promise) in self.promises.range_mut(of_run) {
+            if promise.state == *from {
+                let may_be_dropped = *to == State::Left && promise.kind == SubmissionKind::Config;
+                promise.state = if may_be_dropped { State::Open } else { to.clone() };
+            }
+        }
+    }
+
+    /// Returns the counts of submissions by outcome.
+    pub fn counts(&self) -> Counts {
+        let count = |is: fn(&State) -> bool| {
+            self.promises
+                .values()
+                .filter(|promise| is(&promise.state))
+                .count()
+        };
+        Counts {
+            sent: self.sent.values().sum(),
+            accepted: self.promises.len(),
+            committed: count(|state| matches!(state, State::InBlock(_))),
+            pending: count(|state| *state == State::Pending),
+        }
+    }
+
+    /// Checks all submissions and outcomes against a complete chain.
+    pub fn check<'a>(&self, chain: impl Iterator<Item = &'a Block>) -> Result<(), Violation> {
+        let mut places: BTreeMap<Bytes, BTreeMap<BlockNumber, u64>> = BTreeMap::new();
+        for block in chain.skip(1) {
+            let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
+            for entry in block.data.iter().flat_map(|data| &data.data) {
+                *places
+                    .entry(identity(entry))
+                    .or_default()
+                    .entry(number)
+                    .or_default() += 1;
+            }
+        }
+        self.check_places(&places)?;
+        self.check_promises(&places)
+    }
+
+    fn check_places(&self, places: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>) -> Result<(), Violation> {
+        for (entry, blocks) in places {
+            let (found, sent) = (
+                blocks.values().sum::<u64>(),
+                self.sent.get(entry).copied().unwrap_or(0),
+            );
+            if found > sent && (sent == 0 || !self.shares_places) {
+                let name = name(entry);
+                return Err(format!(
+                    "acknowledged: {name} was sent {sent} times and is there {found} times: {blocks:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Each promise of a run needs its own entry in the chain. Promises of different nodes may share an entry, because
+    /// an envelope does not identify the node.
+    fn check_promises(&self, places: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>) -> Result<(), Violation> {
+        let mut taken: BTreeMap<_, u64> = BTreeMap::new();
+        for ((run, ticket), promise) in &self.promises {
+            let who = || {
+                format!(
+                    "acknowledged: node {}, ticket {}, {}",
+                    run.node,
+                    ticket.0,
+                    name(&promise.identity)
+                )
+            };
+            match &promise.state {
+                State::InBlock(number) => {
+                    let there = places
+                        .get(&promise.identity)
+                        .and_then(|blocks| blocks.get(number));
+                    let taken = taken.entry((*run, &promise.identity, *number)).or_default();
+                    *taken = if self.shares_places { 1 } else { *taken + 1 };
+                    if *taken > there.copied().unwrap_or(0) {
+                        return Err(format!("{}: told block {number}, and is not there", who()));
+                    }
+                }
+                State::Pending => return Err(format!("{}: taken in, and in no block", who())),
+                State::Left | State::InSomeBlock | State::Open | State::Dropped => {}
+            }
+        }
+        self.check_left(places)
+    }
+
+    /// Saved submissions need entries in addition to those that the same node has acknowledged.
+    fn check_left(&self, places: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>) -> Result<(), Violation> {
+        let mut needed: BTreeMap<_, (u64, bool)> = BTreeMap::new();
+        for ((run, _), promise) in &self.promises {
+            let is_left = matches!(promise.state, State::Left | State::InSomeBlock);
+            if is_left || matches!(promise.state, State::InBlock(_)) {
+                let (count, any_left) = needed.entry((run.node, &promise.identity)).or_default();
+                *count = if self.shares_places { 1 } else { *count + 1 };
+                *any_left |= is_left;
+            }
+        }
+        for ((node, identity), (count, _)) in needed.into_iter().filter(|(_, (_, any_left))| *any_left) {
+            let found = places.get(identity).map_or(0, |blocks| blocks.values().sum());
+            if found < count {
+                let name = name(identity);
+                return Err(format!(
+                    "acknowledged: node {node}, {name}: left by a run that ended in order, and there {found} times of {count}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the identity of an entry: the entry itself or, for a config, its update, because a leader may rewrap it.
+pub fn identity(entry: &Bytes) -> Bytes {
+    let is_config = protos::envelope::header_type(entry) == Some(HeaderType::Config as i32);
+    let update = is_config.then(|| {
+        let envelope = Envelope::from_received(entry.clone()).ok()?;
+        orderer::processor::config_update::last_update(&envelope).ok()
+    });
+    update.flatten().unwrap_or_else(|| entry.clone())
+}
+
+/// Returns the text of a simulated envelope, for use in messages.
+fn name(entry: &Bytes) -> String {
+    let at = entry.windows(9).position(|window| window == b"envelope ");
+    let text = at.map(|at| {
+        entry[at..]
+            .iter()
+            .take_while(|byte| **byte != b'.')
+            .map(|byte| char::from(*byte))
+            .collect()
+    });
+    text.unwrap_or_else(|| "a config update".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use protos::block::next;
+
+    use super::*;
+
+    const RUN: Run = Run { node: 1, number: 1 };
+
+    fn chain(batches: &[&[&'static str]]) -> Vec<Block> {
+        let entries = |batch: &[&'static str]| {
+            batch
+                .iter()
+                .map(|name| Bytes::from_static(name.as_bytes()))
+                .collect()
+        };
+        let block = |(number, batch): (usize, &&[&'static str])| {
+            next(BlockNumber(number as u64), &[0; 32], entries(batch))
+        };
+        batches.iter().enumerate().map(block).collect()
+    }
+
+    fn told(sent: &[&'static str], outcomes: &[Outcome]) -> Acknowledged {
+        let mut told = Acknowledged::default();
+        for (place, name) in sent.iter().enumerate() {
+            let (ticket, entry) = (TicketId(place as u64 + 1), Bytes::from_static(name.as_bytes()));
+            told.sent(entry.clone());
+            told.accepted(RUN, ticket, SubmissionKind::Normal, entry);
+            if let Some(outcome) = outcomes.get(place) {
+                told.resolved(RUN, ticket, outcome).unwrap();
+            }
+        }
+        told
+    }
+
+    #[test]
+    fn every_broken_promise_is_reported() {
+        let good = chain(&[&["genesis"], &["a"], &["a", "b"]]);
+        let in_block = |number| Ok(BlockNumber(number));
+        let all = told(&["a", "a", "b"], &[in_block(1), in_block(2), in_block(2)]);
+        assert_eq!(all.check(good.iter()), Ok(()));
+        for (told, text) in [
+            (
+                told(&["a", "a", "b"], &[in_block(1), in_block(1), in_block(2)]),
+                "told block 1, and is not there",
+            ),
+            (
+                told(&["a", "a", "b"], &[in_block(1), in_block(2)]),
+                "taken in, and in no block",
+            ),
+            (
+                told(&["a", "b"], &[in_block(1), in_block(2)]),
+                "sent 1 times and is there 2 times",
+            ),
+            (
+                told(&["a", "a"], &[in_block(1), in_block(2)]),
+                "sent 0 times and is there 1 times",
+            ),
+        ] {
+            let error = told.check(good.iter()).unwrap_err();
+            assert!(error.contains(text), "{error}");
+        }
+    }
+
+    #[test]
+    fn crash_allows_pending_submissions_to_be_lost() {
+        let mut told = told(&["a"], &[]);
+        assert_eq!(told.counts().pending, 1);
+        told.run_ended(RUN);
+        assert_eq!(told.counts().pending, 0);
+        assert_eq!(told.check(chain(&[&["genesis"]]).iter()), Ok(()));
+    }
+
+    #[test]
+    fn saved_submission_must_be_ordered_unless_next_run_crashes() {
+        let next = Run { number: 2, ..RUN };
+        let with = chain(&[&["genesis"], &["a"]]);
+        let without = chain(&[&["genesis"], &["b"]]);
+        let left = || {
+            let mut told = told(&["a", "b"], &[]);
+            told.left(RUN);
+            told
+        };
+        assert!(left().check(with.iter()).unwrap_err().contains("left by a run"));
+        let mut finished = left();
+        finished.run_finished(next);
+        finished.left_is_lost(RUN.node);
+        assert!(finished.check(without.iter()).is_err());
+        let mut crashed = left();
+        crashed.run_ended(next);
+        assert_eq!(crashed.check(with.iter()), Ok(()));
+    }
+
+    #[test]
+    fn client_envelope_must_not_be_dropped() {
+        let mut told = told(&["a"], &[]);
+        let dropped = Err(TicketError::Dropped { reason: "no".into() });
+        assert!(told.resolved(RUN, TicketId(1), &dropped).is_err());
+    }
+}

@@ -1,0 +1,98 @@
+//! The interface between the kernel and a consensus protocol.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use consensus::ticket::{TicketId, TimerToken};
+use consensus::wal::LogWrite;
+use consensus::{ClusterMessage, Submission};
+use protos::ConfigSeq;
+
+use super::{Fault, LinkEvent, Micros, Rng, Run, SimResult, World};
+use crate::Bug;
+
+/// An event that every core understands.
+#[derive(Clone, Copy, Debug)]
+pub enum Input {
+    Tick,
+    /// Log writes up to this number are durable.
+    Persisted(u64),
+    BatchTimerFired(TimerToken),
+    Halt,
+    /// Signals that no more submissions will follow the halt.
+    AllSubmitted,
+}
+
+/// A consensus core and the code that surrounds it in a node. The implementing type holds the cluster-wide state.
+pub trait Protocol: Sized + 'static {
+    const NAME: &'static str;
+    /// The number of nodes, including non-members.
+    const NODES: usize;
+    /// The tick interval before clock drift.
+    const TICK: Micros;
+    /// How long the cluster may take to settle without faults.
+    const SETTLE_TIMEOUT: Micros;
+    /// Whether the fault model includes Byzantine nodes.
+    const BYZANTINE: bool;
+    /// The planted bugs that the simulation of this protocol must catch.
+    const BUGS: &'static [Bug];
+
+    type Core;
+    type Event: From<Input>;
+    type Action;
+    /// Protocol-specific faults, such as data loss.
+    type Fault: Copy + Debug;
+    /// Per-node state that survives a crash.
+    type Node;
+    /// Per-node state that lasts for one run.
+    type Process;
+    /// Per-node state that lasts as long as the core.
+    type Member: Default;
+
+    /// Draws the options and builds the cluster.
+    fn world(rng: Rng) -> World<Self>;
+    /// Describes the protocol's own options at the top of a trace.
+    fn describe(world: &World<Self>) -> String;
+    fn format_event(event: &Self::Event) -> String;
+    fn format_action(action: &Self::Action) -> String;
+
+    /// Starts a process on the disk of a node that is down.
+    fn start(world: &mut World<Self>, node: usize) -> SimResult;
+    /// Steps the core of a member, and records its new state in the trace and the invariants.
+    fn step(world: &mut World<Self>, run: Run, event: Self::Event) -> SimResult<Vec<Self::Action>>;
+    fn execute(world: &mut World<Self>, run: Run, action: Self::Action) -> SimResult;
+    /// Authenticates a message from node `from` and passes it to the core.
+    fn receive(world: &mut World<Self>, run: Run, from: usize, message: ClusterMessage) -> SimResult;
+
+    /// Validates a client's envelope. Returns the sequence of the config that admits it.
+    fn admit(process: &Self::Process, envelope: &Bytes) -> Option<ConfigSeq>;
+    /// Returns the event that submits an envelope, or `None` if the core accepts none now.
+    fn submit(core: &Self::Core, ticket: TicketId, submission: Submission) -> SimResult<Option<Self::Event>>;
+    /// Submits a random config update.
+    fn update_config(world: &mut World<Self>) -> SimResult;
+
+    /// Picks the processes that a node-level fault hits.
+    fn fault_targets(world: &mut World<Self>, fault: Fault<Self::Fault>) -> Vec<Run>;
+    fn inject(world: &mut World<Self>, run: Run, fault: Self::Fault) -> SimResult;
+    fn on_crash(world: &mut World<Self>, node: usize);
+    fn on_link(world: &mut World<Self>, from: usize, to: usize, event: LinkEvent);
+    /// Ends the protocol's own faults on a node, and starts the node if it should run.
+    fn on_heal(world: &mut World<Self>, node: usize);
+    fn on_tick(_world: &mut World<Self>, _run: Run) -> SimResult {
+        Ok(())
+    }
+    fn on_log_synced(_node: &mut Self::Node, _writes: &[LogWrite]) {}
+
+    /// Runs at the end of the fault phase.
+    fn before_healing(_world: &mut World<Self>) -> SimResult {
+        Ok(())
+    }
+    /// Returns the reason why the running nodes have not converged yet.
+    fn unsettled(world: &World<Self>) -> Option<String>;
+    /// Performs an operator's repairs while the cluster does not settle.
+    fn repair(_world: &mut World<Self>) -> SimResult {
+        Ok(())
+    }
+    /// Runs the liveness scenarios and the protocol's final checks on a healed, settled cluster.
+    fn finish(world: &mut World<Self>) -> SimResult;
+}

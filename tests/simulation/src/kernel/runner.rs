@@ -1,0 +1,100 @@
+//! Runs one seed: the fault phase, healing, and the final checks.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::{Micros, Protocol, Rng, SimResult, World};
+use crate::Bug;
+use crate::invariants::acknowledged::Counts;
+use crate::invariants::{Violation, chain};
+
+/// How often a healed cluster is checked for having settled.
+const PROBE_INTERVAL: Micros = Micros::millis(250);
+const PROBES_PER_REPAIR: u64 = 12;
+
+#[derive(Debug)]
+pub struct Report {
+    pub violation: Option<Violation>,
+    /// The number of events that the cores have processed.
+    pub events: u64,
+    /// The hash of the trace.
+    pub hash: u64,
+    pub blocks: usize,
+    pub counts: Counts,
+    /// Elapsed simulated time.
+    pub time: Micros,
+}
+
+/// Simulates one seed, optionally with a planted bug. If `verbose`, prints the trace.
+pub fn run<P: Protocol>(seed: u64, bug: Option<Bug>, verbose: bool) -> Report {
+    let mut world = P::world(Rng::new(seed));
+    world.bug = bug;
+    world.trace.verbose = verbose;
+    if verbose {
+        println!("{:#?}\n{}", world.options, P::describe(&world));
+    }
+    let violation = match catch_unwind(AssertUnwindSafe(|| world.simulate())) {
+        Ok(result) => result.err(),
+        Err(panic) => Some(format!("panic: {}", panic_message(&*panic))),
+    };
+    Report {
+        violation,
+        events: world.trace.events,
+        hash: world.trace.hash(),
+        blocks: world.invariants.no_fork.chain().len(),
+        counts: world.invariants.acknowledged.counts(),
+        time: world.now,
+    }
+}
+
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted
+        .or_else(|| panic.downcast_ref::<&str>().copied())
+        .unwrap_or_default()
+}
+
+impl<P: Protocol> World<P> {
+    fn simulate(&mut self) -> SimResult {
+        self.run_until(self.options.fault_duration)?;
+        P::before_healing(self)?;
+        self.heal();
+        self.settle("after the faults")?;
+        P::finish(self)?;
+        chain::check(self.invariants.no_fork.chain())?;
+        self.invariants
+            .acknowledged
+            .check(self.invariants.no_fork.chain())
+    }
+
+    /// Runs until all honest nodes have converged and no submission is pending.
+    pub fn settle(&mut self, phase: &str) -> SimResult {
+        let deadline = self.now + P::SETTLE_TIMEOUT;
+        let mut probes = 0;
+        loop {
+            self.run_until(self.now + PROBE_INTERVAL)?;
+            let Some(reason) = self.unsettled() else {
+                return Ok(());
+            };
+            if self.now >= deadline {
+                let seconds = P::SETTLE_TIMEOUT.0 / 1_000_000;
+                return Err(format!("liveness: {phase}, {seconds} s without faults, {reason}"));
+            }
+            probes += 1;
+            if probes % PROBES_PER_REPAIR == 0 {
+                P::repair(self)?;
+            }
+        }
+    }
+
+    fn unsettled(&self) -> Option<String> {
+        let is_down = |node: &usize| self.nodes[*node].runs > 0 && self.run_of(*node).is_none();
+        if let Some(node) = self.honest().into_iter().find(is_down) {
+            return Some(format!("node {node} is down"));
+        }
+        P::unsettled(self).or_else(|| {
+            let pending = self.invariants.acknowledged.counts().pending;
+            (pending > 0).then(|| format!("{pending} submissions are pending"))
+        })
+    }
+}

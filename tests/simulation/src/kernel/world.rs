@@ -1,0 +1,218 @@
+//! The state of a simulated cluster, and its event loop.
+
+use std::fmt::Display;
+
+use super::clock::Timeline;
+use super::network::Network;
+use super::trace::Trace;
+use super::{Member, Micros, Node, Options, Process, Protocol, Rng, Run, SimResult};
+use crate::Bug;
+use crate::invariants::acknowledged::Acknowledged;
+use crate::invariants::durable_first::DurableFirst;
+use crate::invariants::no_fork::NoFork;
+
+/// The invariants that every protocol must maintain.
+pub struct Invariants {
+    pub no_fork: NoFork,
+    pub durable: DurableFirst,
+    pub acknowledged: Acknowledged,
+}
+
+pub struct World<P: Protocol> {
+    pub options: Options<P::Fault>,
+    pub bug: Option<Bug>,
+    pub rng: Rng,
+    pub now: Micros,
+    timeline: Timeline<Task<P>>,
+    pub network: Network,
+    pub nodes: Vec<Node<P>>,
+    /// True until the cluster is healed.
+    pub in_fault_phase: bool,
+    /// The node that has lost durable data. At most one node loses data in a simulation.
+    pub wiped: Option<usize>,
+    /// How many distinct envelopes clients have used.
+    pub envelopes: usize,
+    /// How many config updates were requested.
+    pub updates: u64,
+    pub trace: Trace,
+    pub invariants: Invariants,
+    pub protocol: P,
+}
+
+type Callback<P> = Box<dyn FnOnce(&mut World<P>) -> SimResult>;
+
+struct Task<P: Protocol> {
+    /// The task is deferred while this node is paused.
+    node: Option<usize>,
+    callback: Callback<P>,
+}
+
+impl<P: Protocol> World<P> {
+    /// Schedules node starts, workload and faults. `order` lists all nodes, the initial members first.
+    pub fn new(
+        rng: Rng,
+        options: Options<P::Fault>,
+        order: &[usize],
+        nodes: Vec<Node<P>>,
+        invariants: Invariants,
+        protocol: P,
+    ) -> Self {
+        let started = if options.membership {
+            P::NODES
+        } else {
+            options.members
+        };
+        let mut world = Self {
+            network: Network::new(P::NODES, options.links),
+            options,
+            bug: None,
+            rng,
+            now: Micros(0),
+            timeline: Timeline::new(),
+            nodes,
+            in_fault_phase: true,
+            wiped: None,
+            envelopes: 0,
+            updates: 0,
+            trace: Trace::default(),
+            invariants,
+            protocol,
+        };
+        for &node in &order[..started] {
+            let delay = world.rng.millis(0, 500);
+            world.schedule_start(node, delay);
+        }
+        world.schedule_workload();
+        world.schedule_faults();
+        world
+    }
+
+    pub fn run_until(&mut self, end: Micros) -> SimResult {
+        while self.now < end
+            && let Some((time, task)) = self.timeline.pop()
+        {
+            self.now = time;
+            match task.node.filter(|node| self.is_paused(*node)) {
+                Some(node) => self.timeline.push(self.nodes[node].paused_until, task),
+                None => (task.callback)(self)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Schedules a task that belongs to no node.
+    pub fn schedule(&mut self, delay: Micros, task: impl FnOnce(&mut Self) -> SimResult + 'static) {
+        self.push_task(None, delay, Box::new(task));
+    }
+
+    /// Schedules a task that waits while `node` is paused.
+    pub fn schedule_on(
+        &mut self,
+        node: usize,
+        delay: Micros,
+        task: impl FnOnce(&mut Self) -> SimResult + 'static,
+    ) {
+        self.push_task(Some(node), delay, Box::new(task));
+    }
+
+    /// Schedules a task that waits while the process is paused, and is dropped if the process ends.
+    pub fn schedule_for(
+        &mut self,
+        run: Run,
+        delay: Micros,
+        task: impl FnOnce(&mut Self, Run) -> SimResult + 'static,
+    ) {
+        self.schedule_on(run.node, delay, move |world| match world.process(run) {
+            Some(_) => task(world, run),
+            None => Ok(()),
+        });
+    }
+
+    /// Runs a task after `delay`, and then at random intervals around `mean` until the fault phase ends.
+    pub fn repeat(
+        &mut self,
+        delay: Micros,
+        mean: Micros,
+        task: impl Fn(&mut Self) -> SimResult + Copy + 'static,
+    ) {
+        self.schedule(delay, move |world| {
+            if !world.in_fault_phase {
+                return Ok(());
+            }
+            let delay = world.rng.around(mean);
+            world.repeat(delay, mean, task);
+            task(world)
+        });
+    }
+
+    fn push_task(&mut self, node: Option<usize>, delay: Micros, callback: Callback<P>) {
+        self.timeline.push(self.now + delay, Task { node, callback });
+    }
+
+    /// Returns the process of a run that has not ended.
+    pub fn process(&mut self, run: Run) -> Option<&mut Process<P>> {
+        self.nodes[run.node]
+            .process
+            .as_mut()
+            .filter(|process| process.run == run)
+    }
+
+    /// Returns the protocol's state of a run that is known to be alive.
+    pub fn state(&mut self, run: Run) -> &mut P::Process {
+        &mut self.process(run).expect("a running process").state
+    }
+
+    pub fn member(&mut self, run: Run) -> Option<&mut Member<P>> {
+        self.process(run)?.member.as_mut()
+    }
+
+    pub fn set_member(&mut self, run: Run, member: Option<Member<P>>) {
+        self.process(run).expect("a running process").member = member;
+    }
+
+    pub fn with_member(&mut self, run: Run, change: impl FnOnce(&mut Member<P>)) {
+        if let Some(member) = self.member(run) {
+            change(member);
+        }
+    }
+
+    pub fn run_of(&self, node: usize) -> Option<Run> {
+        Some(self.nodes[node].process.as_ref()?.run)
+    }
+
+    pub fn state_of(&self, node: usize) -> Option<&P::Process> {
+        Some(&self.nodes[node].process.as_ref()?.state)
+    }
+
+    pub fn member_of(&self, node: usize) -> Option<&Member<P>> {
+        self.nodes[node].process.as_ref()?.member.as_ref()
+    }
+
+    pub fn running(&self) -> Vec<Run> {
+        (0..P::NODES).filter_map(|node| self.run_of(node)).collect()
+    }
+
+    pub fn honest(&self) -> Vec<usize> {
+        (0..P::NODES)
+            .filter(|node| !self.nodes[*node].is_byzantine)
+            .collect()
+    }
+
+    fn is_paused(&self, node: usize) -> bool {
+        self.nodes[node].paused_until > self.now
+    }
+
+    /// Whether a request from `from` reaches `to` and is not stalled by a pause.
+    pub fn reaches(&self, from: usize, to: usize) -> bool {
+        self.network.connects(from, to) && !self.is_paused(to)
+    }
+
+    pub fn has_bug(&self, bug: Bug) -> bool {
+        self.bug == Some(bug)
+    }
+
+    /// Adds a line to the trace.
+    pub fn log<T: Display>(&self, node: usize, text: impl FnOnce() -> T) {
+        self.trace.line(self.now, node, text);
+    }
+}

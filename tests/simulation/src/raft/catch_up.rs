@@ -1,0 +1,125 @@
+//! Followers and lagging members pull blocks from other nodes.
+
+use configtx::block_verify::verify_block;
+use consensus::raft::core::Event;
+use prost::Message as _;
+use protos::block::is_config_block;
+use protos::wire::common::Block;
+use protos::{BlockNumber, SealedBlock};
+
+use super::config::{core_config, is_raft};
+use super::{NODES, Raft};
+use crate::kernel::{Material, Micros, Run, SimResult, World, violation};
+
+pub(super) const PULL_INTERVAL: Micros = Micros::millis(120);
+const BLOCKS_PER_PULL: u64 = 12;
+
+impl World<Raft> {
+    pub(super) fn pull(&mut self, run: Run) -> SimResult {
+        let is_raft = is_raft(self.state(run).checks.rules());
+        let target = match self.member(run).map(|member| member.state.catch_up) {
+            Some(Some(target)) => Some(target),
+            None if is_raft => None,
+            // Neither an up-to-date member nor a node of another consensus type pulls blocks.
+            _ => return Ok(()),
+        };
+        let height = self.height(run.node);
+        if target.is_some_and(|target| height.0 > target.0) {
+            return self.finish_catch_up(run);
+        }
+        self.schedule_for(run, PULL_INTERVAL, Self::pull);
+        let is_ahead = |other: &usize| self.reaches(run.node, *other) && self.height(*other) > height;
+        let sources: Vec<_> = (0..NODES).filter(is_ahead).collect();
+        let Some(source) = self.rng.try_pick(&sources) else {
+            // A follower that has all available blocks may become a consenter.
+            return if target.is_none() {
+                self.start_chain(run)
+            } else {
+                Ok(())
+            };
+        };
+        let last = target
+            .map_or(u64::MAX, |target| target.0)
+            .min(height.0 + BLOCKS_PER_PULL - 1);
+        for number in height.0..=last {
+            match self.serve_block(source, BlockNumber(number))? {
+                Some(block) if self.append_pulled(run, &block)? => {}
+                _ => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a block as `source` serves it: possibly withheld or forged.
+    fn serve_block(&mut self, source: usize, number: BlockNumber) -> SimResult<Option<Block>> {
+        // Reading fails if the disk has stopped.
+        let Some(sealed) = self
+            .state_of(source)
+            .and_then(|state| state.store.reader().get(number).ok()?)
+        else {
+            return Ok(None);
+        };
+        let mut block = sealed.decode().map_err(violation)?;
+        if self.in_fault_phase && self.rng.chance(self.protocol.options.bad_sources) {
+            if self.rng.chance(500) {
+                return Ok(None);
+            }
+            let entries = &mut block.data.get_or_insert_default().data;
+            match self.rng.index(3) {
+                0 => entries.push(Material::get().envelopes[0].clone()),
+                1 => entries.clear(),
+                _ => block.header.get_or_insert_default().number += 1,
+            }
+        }
+        Ok(Some(block))
+    }
+
+    /// Verifies and appends a pulled block. Returns false if it is invalid or the node crashes.
+    fn append_pulled(&mut self, run: Run, block: &Block) -> SimResult<bool> {
+        let state = &mut self.nodes[run.node]
+            .process
+            .as_mut()
+            .ok_or("the node is down")?
+            .state;
+        if let Err(error) = verify_block(&state.tip, block, state.checks.rules().bundle()) {
+            self.log(run.node, || format!("refuses a pulled block: {error}"));
+            return Ok(false);
+        }
+        let sealed = SealedBlock::from_bytes(block.encode_to_vec().into()).map_err(violation)?;
+        if state.store.append(&sealed).is_err() || state.store.sync().is_err() {
+            return self.disk_failed(run).map(|()| false);
+        }
+        state.advance(block);
+        if is_config_block(block) {
+            let rules = self.protocol.configs.after(state.checks.rules(), block)?;
+            state.checks.set_rules(rules);
+            state.last_config = sealed.number();
+        }
+        self.log(run.node, || format!("pulled block {}", sealed.number()));
+        self.record_durable_block(run, block)?;
+        Ok(true)
+    }
+
+    /// Passes the core the pulled blocks that it has not seen, followed by the new tip.
+    fn finish_catch_up(&mut self, run: Run) -> SimResult {
+        self.with_member(run, |member| member.state.catch_up = None);
+        let first_unseen = self.member(run).and_then(|member| member.core.unseen_from());
+        let height = self.height(run.node).0;
+        for number in first_unseen.map_or(height, |first| first.0)..height {
+            let Ok(block) = self.state(run).block(BlockNumber(number)) else {
+                return self.disk_failed(run);
+            };
+            self.step(run, Event::Pulled { block })?;
+            if self.process(run).is_none() {
+                return Ok(());
+            }
+        }
+        let certificate = self.certificate(run.node);
+        let config = core_config(self.state(run).checks.rules(), certificate)?;
+        match (self.state(run).chain_tip(), config) {
+            (Ok(tip), Some(config)) => self.step(run, Event::CaughtUp { tip, config }),
+            (Ok(_), None) => self.step(run, Event::CaughtUpToOtherType),
+            (Err(_), _) => self.disk_failed(run),
+        }
+    }
+}

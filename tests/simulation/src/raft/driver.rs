@@ -1,0 +1,122 @@
+//! Steps the Raft core and executes its actions.
+
+use consensus::Ended;
+use consensus::raft::core::{Action, Event, Notice};
+use consensus::wal::LogWrite;
+
+use super::Raft;
+use super::config::nodes_in_metadata;
+use super::queries::QUERY_LATENCY;
+use crate::Bug;
+use crate::kernel::{Input, Material, Micros, Process, Run, SimResult, World};
+
+impl From<Input> for Event {
+    fn from(input: Input) -> Self {
+        match input {
+            Input::Tick => Self::Tick,
+            Input::Persisted(number) => Self::Persisted { number },
+            Input::BatchTimerFired(token) => Self::BatchTimerFired { token },
+            Input::Halt => Self::Halt,
+            Input::AllSubmitted => Self::AllSubmitted,
+        }
+    }
+}
+
+impl World<Raft> {
+    pub(super) fn step_core(&mut self, run: Run, event: Event) -> SimResult<Vec<Action>> {
+        let mut actions = Vec::new();
+        let Some(Process {
+            member: Some(member),
+            state,
+            ..
+        }) = self.process(run)
+        else {
+            return Ok(actions);
+        };
+        member.core.step(event, &state.checks, &mut actions);
+        let status = member.core.status();
+        self.trace.record((status.term, status.leader.map(|id| id.0)));
+        // A single member leads before its term is durable. A crash may lose that term, which no other node has seen.
+        if let Some(leader) = status.leader.filter(|_| status.members.len() != 1) {
+            self.protocol.one_leader.seen(run.node, status.term, leader)?;
+        }
+        self.anticipate_end(run, &actions);
+        Ok(actions)
+    }
+
+    /// A core that ends abnormally fails its tickets first, so the invariant must learn of the end in advance.
+    pub(super) fn anticipate_end(&mut self, run: Run, actions: &[Action]) {
+        let is_abnormal_end = |action: &Action| match action {
+            Action::End(ended) => *ended != Ended::Halted,
+            Action::Notice(notice) => matches!(notice, Notice::TypeChanged { .. }),
+            Action::Persist { write, .. } => write.identity.as_ref().is_some_and(|own| own.lost.is_some()),
+            _ => false,
+        };
+        if actions.iter().any(is_abnormal_end) {
+            self.invariants.acknowledged.run_ended(run);
+        }
+    }
+
+    pub(super) fn execute(&mut self, run: Run, action: Action) -> SimResult {
+        match action {
+            Action::Persist { number, write } => self.check_and_persist(run, number, write)?,
+            Action::Send { to, kind, message } => self.send(run, to, kind, &message)?,
+            Action::SetPeers(peers) => self.set_peers(run, &peers),
+            Action::WriteBlock { block, metadata, .. } => self.write_block(run, block, metadata, false)?,
+            Action::WriteConfigBlock { block, metadata, .. } => {
+                self.write_block(run, block, metadata, true)?;
+            }
+            Action::CatchUp { through } => {
+                self.with_member(run, |member| member.state.catch_up = Some(through));
+                self.schedule_for(run, Micros::millis(1), Self::pull);
+            }
+            Action::CheckIfNew => {
+                self.with_member(run, |member| member.state.is_checking_if_new = true);
+                self.schedule_for(run, QUERY_LATENCY, Self::check_if_new);
+            }
+            Action::CheckIfRemoved { first, members } => {
+                let former = nodes_in_metadata(&members)?;
+                self.with_member(run, |member| member.state.former_members = Some(former));
+                self.schedule_for(run, QUERY_LATENCY, move |world, run| {
+                    world.check_if_removed(run, first)
+                });
+            }
+            Action::FetchNewestConfig => self.schedule_for(run, QUERY_LATENCY, Self::fetch_newest_config),
+            Action::FetchCandidateHeight { candidate, member } => {
+                let node = Material::get()
+                    .owner(&member.server_tls_cert)
+                    .ok_or("unknown candidate")?;
+                self.schedule_for(run, QUERY_LATENCY, move |world, run| {
+                    world.fetch_height(run, candidate, node)
+                });
+            }
+            Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
+            Action::DisarmBatchTimer => self.with_member(run, |member| member.batch_timer = None),
+            Action::Resolve { tickets, outcome } => self.resolve(run, tickets, &outcome)?,
+            // The invariant `no_fork` detects forks.
+            Action::FindFork { .. } | Action::Notice(_) => {}
+            Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),
+            Action::Broken { reason } => return Err(format!("node {} is broken: {reason}", run.node)),
+            Action::End(ended) => self.end_chain(run, &ended)?,
+        }
+        Ok(())
+    }
+
+    fn check_and_persist(&mut self, run: Run, number: u64, mut write: LogWrite) -> SimResult {
+        if let (Some(Bug::VoteNotPersisted), Some(hard_state)) = (self.bug, &mut write.hard_state) {
+            hard_state.vote = 0;
+        }
+        if !write.entries.is_empty() || write.checkpoint.is_some() {
+            self.protocol.votes.has_log(run.node);
+        }
+        if let Some(members) = &write.members {
+            if members.index > 0 {
+                self.protocol
+                    .same_voters
+                    .has(run.node, members.index, &members.voters)?;
+            }
+            self.with_member(run, |member| member.state.voters = members.voters.len());
+        }
+        self.persist(run, number, write)
+    }
+}

@@ -1,0 +1,260 @@
+//! Config updates, and the multi-step procedures of `docs/operating` (`cluster.md`, `upgrade.md`, `recover.md`).
+
+use bytes::Bytes;
+use client::config_edit::batch::{BatchChange, set_batch};
+use client::config_edit::consenter::{
+    TlsCertificates, TlsChange, add_consenter, remove_consenter, rotate_certificates,
+};
+use consensus::Submission;
+use protos::wire::common::Config;
+use protos::wire::etcdraft::Consenter;
+
+use super::config::{consenters, nodes_of};
+use super::node::ProcessState;
+use super::{NODES, Raft};
+use crate::kernel::material::address;
+use crate::kernel::{Material, Micros, Process, SimResult, World};
+
+/// Maximum number of attempts at a membership change, which may be refused or lost.
+const ATTEMPTS: u32 = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    BatchSize,
+    Add(usize),
+    Remove(usize),
+    RotateCertificate(usize),
+}
+
+impl Change {
+    pub(super) fn apply(self, mut members: Vec<usize>) -> Vec<usize> {
+        match self {
+            Self::Add(node) => members.push(node),
+            Self::Remove(node) => members.retain(|member| *member != node),
+            Self::BatchSize | Self::RotateCertificate(_) => {}
+        }
+        members
+    }
+
+    /// Adds the node if it is not a member, and otherwise removes it.
+    fn toggle(node: usize, members: &[usize]) -> Self {
+        if members.contains(&node) {
+            Self::Remove(node)
+        } else {
+            Self::Add(node)
+        }
+    }
+}
+
+impl World<Raft> {
+    pub(super) fn request_random_change(&mut self) -> SimResult {
+        let members = self.members();
+        let node = self.rng.index(NODES);
+        let change = match (self.rng.index(4), members.contains(&node)) {
+            _ if !self.options.membership => Change::BatchSize,
+            (1, false) if self.can_add(&members) => Change::Add(node),
+            (2, true) if self.can_remove(node, &members) => Change::Remove(node),
+            (3, true) => Change::RotateCertificate(node),
+            _ => Change::BatchSize,
+        };
+        let through = self.rng.index(NODES);
+        self.request(change, through)?;
+        // Occasionally two operators race.
+        if self.rng.chance(100) {
+            self.request(Change::BatchSize, (through + 1) % NODES)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn begin_operation(&mut self) -> SimResult {
+        let members = self.members();
+        let others: Vec<_> = (0..NODES).filter(|node| !members.contains(node)).collect();
+        let (member, candidate) = (self.rng.try_pick(&members), self.rng.try_pick(&others));
+        match (self.rng.index(8), member, candidate) {
+            // A member, preferably the leader, leaves and returns with a new id.
+            (0..=3, Some(member), _) => {
+                let longest = self.rng.pick(&[50, 300, 1_000, 4_000]);
+                let absence = self.rng.millis(0, longest);
+                let leader =
+                    (0..NODES).find(|node| self.member_of(*node).is_some_and(|member| member.core.leads()));
+                self.set_membership(leader.unwrap_or(member), false, Some(absence), ATTEMPTS)
+            }
+            // A member is removed while it is down.
+            (4, Some(member), _) => {
+                self.crash(member);
+                self.set_membership(member, false, None, ATTEMPTS)
+            }
+            // A node is added while a member is down.
+            (5, Some(member), Some(candidate)) => {
+                self.crash(member);
+                self.set_membership(candidate, true, None, ATTEMPTS)
+            }
+            // A member is replaced.
+            (6, Some(member), Some(candidate)) => {
+                self.set_membership(candidate, true, None, ATTEMPTS)?;
+                self.set_membership(member, false, None, ATTEMPTS)
+            }
+            // All members restart simultaneously.
+            (7, ..) => self.running().into_iter().try_for_each(|run| self.halt(run)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Requests the addition or removal of a node until it takes effect, and reverts the change after `revert_after`.
+    fn set_membership(
+        &mut self,
+        node: usize,
+        is_member: bool,
+        revert_after: Option<Micros>,
+        attempts: u32,
+    ) -> SimResult {
+        let members = self.members();
+        if !self.in_fault_phase || attempts == 0 || members.is_empty() {
+            return Ok(());
+        }
+        if members.contains(&node) == is_member {
+            if let Some(delay) = revert_after {
+                self.schedule(delay, move |world| {
+                    world.set_membership(node, !is_member, None, ATTEMPTS)
+                });
+            }
+            return Ok(());
+        }
+        let is_safe = if is_member {
+            self.can_add(&members)
+        } else {
+            self.can_remove(node, &members)
+        };
+        if is_safe {
+            self.request_through_any(Change::toggle(node, &members), &members)?;
+        }
+        let delay = self.rng.millis(20, 400);
+        self.schedule(delay, move |world| {
+            world.set_membership(node, is_member, revert_after, attempts - 1)
+        });
+        Ok(())
+    }
+
+    /// Takes the next step in removing a member that has lost its log and adding it again.
+    pub(super) fn replace_lost_member(&mut self) -> SimResult {
+        let Some((&node, &lost_id)) = self.protocol.lost_logs.first_key_value() else {
+            return Ok(());
+        };
+        let members = self.members();
+        if members.contains(&node) && self.member_of(node).is_some_and(|member| member.id != lost_id) {
+            self.protocol.lost_logs.remove(&node);
+            return Ok(());
+        }
+        let others = Change::Remove(node).apply(members.clone());
+        self.request_through_any(Change::toggle(node, &members), &others)
+    }
+
+    /// A new member does not vote before it has heard from a leader, unless it makes the number of members even. The
+    /// existing members must therefore be a quorum of the new set.
+    fn can_add(&self, members: &[usize]) -> bool {
+        let size = members.len() + 1;
+        self.count_intact(members) + usize::from(size.is_multiple_of(2)) > size / 2
+    }
+
+    /// The remaining members must have a quorum.
+    fn can_remove(&self, node: usize, members: &[usize]) -> bool {
+        let remaining = Change::Remove(node).apply(members.to_vec());
+        self.count_intact(&remaining) > remaining.len() / 2
+    }
+
+    fn count_intact(&self, members: &[usize]) -> usize {
+        members
+            .iter()
+            .filter(|member| self.wiped != Some(**member))
+            .count()
+    }
+
+    pub(super) fn request_through_any(&mut self, change: Change, nodes: &[usize]) -> SimResult {
+        self.rng
+            .try_pick(nodes)
+            .map_or(Ok(()), |through| self.request(change, through))
+    }
+
+    /// Computes an update of the newest config and submits it to the node `through`.
+    fn request(&mut self, change: Change, through: usize) -> SimResult {
+        let Some(config) = self
+            .most_advanced()
+            .map(|state| state.checks.rules().bundle().config().clone())
+        else {
+            return Ok(());
+        };
+        let Some(updated) = self.edit_config(config.clone(), change) else {
+            return Ok(());
+        };
+        self.updates += 1;
+        self.protocol.requested.push((self.newest_consenters()?, change));
+        let Some(update) = Material::get().update(&config, &updated, self.updates) else {
+            return Ok(());
+        };
+        self.log(through, || format!("receives the update {change:?}"));
+        self.submit_update(through, update)
+    }
+
+    fn submit_update(&mut self, node: usize, update: Bytes) -> SimResult {
+        let Some(Process {
+            run,
+            member: Some(member),
+            state,
+            ..
+        }) = &self.nodes[node].process
+        else {
+            return Ok(());
+        };
+        match state.checks.propose(update, &member.core.members()) {
+            Ok(valid) => {
+                let submission = Submission {
+                    envelope: valid.envelope,
+                    kind: valid.kind,
+                    config_seq: valid.config_seq,
+                };
+                self.submit(*run, submission)?;
+            }
+            Err(error) => self.log(node, || format!("refuses the update: {error}")),
+        }
+        Ok(())
+    }
+
+    fn edit_config(&mut self, config: Config, change: Change) -> Option<Config> {
+        let tls = &Material::get().tls;
+        let edited = match change {
+            Change::BatchSize => {
+                let change = BatchChange {
+                    max_message_count: Some(self.rng.between_u32(1, 12)),
+                    preferred_max_bytes: Some(self.rng.between_u32(500, 6_000)),
+                    ..BatchChange::default()
+                };
+                set_batch(config, &change)
+            }
+            Change::Add(node) => {
+                let (client, server) = (tls[node][0].clone(), tls[node][0].clone());
+                add_consenter(config, &address(node), &TlsCertificates { client, server })
+            }
+            Change::Remove(node) => remove_consenter(config, &address(node)),
+            Change::RotateCertificate(node) => {
+                let client = Some(tls[node][self.rng.index(tls[node].len())].clone());
+                rotate_certificates(config, &address(node), &TlsChange { client, server: None })
+            }
+        };
+        edited.ok()
+    }
+
+    /// Returns the running node with the highest ledger, whose config is the newest.
+    fn most_advanced(&self) -> Option<&ProcessState> {
+        self.state_of((0..NODES).max_by_key(|node| self.height(*node))?)
+    }
+
+    pub(super) fn newest_consenters(&self) -> SimResult<Vec<Consenter>> {
+        self.most_advanced()
+            .map_or(Ok(Vec::new()), |state| consenters(state.checks.rules()))
+    }
+
+    /// Returns the nodes that the newest config lists.
+    pub(super) fn members(&self) -> Vec<usize> {
+        nodes_of(&self.newest_consenters().unwrap_or_default())
+    }
+}

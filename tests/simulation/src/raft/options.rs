@@ -1,0 +1,168 @@
+//! The parameters that a seed draws. Changing the order of the draws changes the meaning of every seed.
+
+use std::time::Duration;
+
+use configtx::duration::GoDuration;
+use configtx::genesis::{Consensus, genesis_block};
+use protos::wire::common::Block;
+use protos::wire::etcdraft::{self, ConfigMetadata, Consenter};
+use protos::wire::orderer::BatchSize;
+
+use super::TICK_MILLIS;
+use super::faults::{DataLoss, Wipe};
+use crate::kernel::material::address;
+use crate::kernel::{Fault, LinkQuality, Material, Micros, Options, Rng};
+
+#[derive(Debug)]
+pub(super) struct RaftOptions {
+    pub(super) channel: ChannelOptions,
+    pub(super) wipe: Option<Wipe>,
+    /// Mean interval between multi-step operations.
+    pub(super) operations: Option<Micros>,
+    /// Starts that run the previous release, per mille.
+    pub(super) previous_release: u64,
+    /// Pulled blocks that are forged or withheld, per mille.
+    pub(super) bad_sources: u64,
+    pub(super) scenarios: Scenarios,
+}
+
+/// The scenarios that run after healing.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scenarios {
+    pub(super) add_member: bool,
+    pub(super) remove_member: bool,
+    pub(super) change_type: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct ChannelOptions {
+    raft: etcdraft::Options,
+    batch_size: BatchSize,
+    batch_timeout: Micros,
+}
+
+pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, RaftOptions) {
+    let members = rng.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]);
+    // Short timeouts cause elections with several candidates.
+    let election_ticks = rng.pick(&[3, 3, 4, 5, 7, 10]);
+    let membership = rng.chance(600);
+    let fault_duration = rng.millis(8_000, 25_000);
+    let channel = ChannelOptions::draw(rng, election_ticks);
+    let links = LinkQuality {
+        delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 200, 400]))),
+        loss: rng.maybe_rate(500, 100),
+        duplicates: rng.maybe_rate(400, 80),
+        breaks: rng.maybe_rate(500, 60),
+    };
+    let sync = (Micros(100), Micros::millis(rng.pick(&[1, 10, 150])));
+    let slow_disks = rng.chance(300).then_some(Micros::secs(3));
+    let clock_drift = rng.maybe_rate(500, 250);
+    let crashes = rng.maybe_interval(600, 1_000, 8_000);
+    let crash_in_step = rng.maybe_rate(400, 200);
+    let crash_after_vote = rng.maybe_rate(400, 400);
+    let partitions = rng.maybe_interval(600, 1_000, 8_000);
+    let pauses = rng.maybe_interval(300, 1_000, 8_000);
+    let halts = rng.maybe_interval(450, 1_000, 8_000);
+    let wipe = draw_wipe(rng);
+    // Only the first attempt that the channel can survive takes effect.
+    let wipes = wipe.map(|_| Micros(fault_duration.0 / 6));
+    let restores = rng.maybe_interval(400, 300, 4_000);
+    let removals = rng.maybe_interval(300, 1_000, 8_000);
+    let faults = vec![
+        (Fault::Crash, crashes),
+        (Fault::PowerLoss, rng.maybe_interval(150, 4_000, 12_000)),
+        (Fault::Partition, partitions),
+        (Fault::Pause, pauses),
+        (Fault::Halt, halts),
+        (Fault::Protocol(DataLoss::Wipe), wipes),
+        (Fault::Protocol(DataLoss::RemoveChannel), removals),
+        (Fault::Protocol(DataLoss::RestoreDisk), restores),
+        (Fault::SlowDisk, slow_disks),
+    ];
+    let updates = rng.maybe_interval(600, 500, 4_000);
+    let operations = rng.maybe_interval(700, 1_000, 8_000).filter(|_| membership);
+    let previous_release = rng.maybe_rate(300, 700);
+    let scenarios = Scenarios {
+        add_member: membership && rng.chance(400),
+        remove_member: membership && rng.chance(500),
+        change_type: rng.chance(300),
+    };
+    let common = Options {
+        members,
+        fault_duration,
+        faults,
+        links,
+        sync,
+        clock_drift,
+        crash_in_step,
+        crash_after_vote,
+        updates,
+        membership,
+        burst_interval: rng.millis(5, 400),
+        burst_max: rng.between(1, 8),
+        broadcasts: None,
+        repeats: rng.maybe_rate(500, 150),
+    };
+    let raft = RaftOptions {
+        channel,
+        wipe,
+        operations,
+        previous_release,
+        bad_sources: rng.maybe_rate(300, 300),
+        scenarios,
+    };
+    (common, raft)
+}
+
+fn draw_wipe(rng: &mut Rng) -> Option<Wipe> {
+    let mut corruption = rng.fork();
+    let wipe = rng
+        .chance(250)
+        .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::AllAndLateJoin]));
+    if corruption.chance(200) {
+        return Some(corruption.pick(&[Wipe::Entries, Wipe::LogTail, Wipe::LedgerTail]));
+    }
+    wipe
+}
+
+impl ChannelOptions {
+    fn draw(rng: &mut Rng, election_tick: u32) -> Self {
+        Self {
+            raft: etcdraft::Options {
+                tick_interval: format!("{TICK_MILLIS}ms"),
+                election_tick,
+                heartbeat_tick: if rng.chance(800) { 1 } else { 2 },
+                max_inflight_blocks: rng.between_u32(1, 6),
+                snapshot_interval_size: if rng.chance(600) {
+                    rng.between_u32(1_000, 20_000)
+                } else {
+                    0
+                },
+            },
+            batch_size: BatchSize {
+                max_message_count: rng.between_u32(1, 12),
+                absolute_max_bytes: 64_000,
+                preferred_max_bytes: rng.between_u32(500, 6_000),
+            },
+            batch_timeout: rng.millis(20, 500),
+        }
+    }
+
+    pub(super) fn genesis(&self, members: &[usize]) -> Block {
+        let material = Material::get();
+        let consenter = |&node: &usize| Consenter {
+            host: address(node).host().to_owned(),
+            port: address(node).port().into(),
+            client_tls_cert: material.tls[node][0].clone(),
+            server_tls_cert: material.tls[node][0].clone(),
+        };
+        let mut profile = material.profile.clone();
+        profile.orderer.consensus = Consensus::Etcdraft(ConfigMetadata {
+            consenters: members.iter().map(consenter).collect(),
+            options: Some(self.raft.clone()),
+        });
+        profile.orderer.batch_timeout = GoDuration::from_std(Duration::from_micros(self.batch_timeout.0));
+        profile.orderer.batch_size = self.batch_size;
+        genesis_block(&profile, material.channel.as_str(), [7; 24], Material::now()).expect("a genesis block")
+    }
+}

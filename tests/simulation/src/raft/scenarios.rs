@@ -1,0 +1,265 @@
+//! Liveness scenarios and final checks on a healed cluster.
+
+use client::envelope::EnvelopeSigner;
+use configtx::encode::encode_config_envelope;
+use configtx::validator::propose_config_update;
+use consensus::{Submission, SubmissionKind};
+use orderer::processor::Rules;
+use prost::Message as _;
+use protos::block::is_config_block;
+use protos::envelope::Opened;
+use protos::wire::common::HeaderType;
+use protos::wire::orderer::ConsensusType;
+use protos::{BlockNumber, Envelope};
+
+use super::config::is_raft;
+use super::operator::Change;
+use super::{NODES, Raft};
+use crate::invariants::batch_limits;
+use crate::kernel::material::nonce_of;
+use crate::kernel::{Material, Micros, Protocol as _, RESERVED_ENVELOPES, SimResult, World, violation};
+
+/// How long a majority may take to elect a leader and order an envelope.
+const PROGRESS_TIMEOUT: Micros = Micros::secs(30);
+const POLL_INTERVAL: Micros = Micros::millis(200);
+
+impl World<Raft> {
+    pub(super) fn run_scenarios(&mut self) -> SimResult {
+        self.submit_to_each_member()?;
+        self.settle("after fresh envelopes")?;
+        let scenarios = self.protocol.options.scenarios;
+        if scenarios.add_member {
+            self.rely_on_new_member()?;
+            self.settle("after adding a member")?;
+        }
+        if scenarios.remove_member {
+            self.remove_needed_member()?;
+            self.settle("after removing a member")?;
+        }
+        if scenarios.change_type {
+            self.change_consensus_type()?;
+        }
+        Ok(())
+    }
+
+    /// Every member must accept a fresh envelope. Before that, a member may detect that its log is lost and be
+    /// replaced, or be removed by an earlier update.
+    fn submit_to_each_member(&mut self) -> SimResult {
+        for (node, envelope) in self.members().into_iter().zip(RESERVED_ENVELOPES) {
+            let deadline = self.now + Raft::SETTLE_TIMEOUT;
+            while !self.submit_envelope(node, envelope)? && self.members().contains(&node) {
+                if self.now > deadline {
+                    return Err(format!("liveness: node {node} accepts no fresh envelope"));
+                }
+                self.settle("before a fresh envelope")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A bare majority must make progress even if it includes a member that starts for the first time.
+    fn rely_on_new_member(&mut self) -> SimResult {
+        let mut up = self.members();
+        let new = (0..NODES).find(|node| !up.contains(node));
+        let Some(new) = new.filter(|_| up.len() > 1 && self.wiped.is_none()) else {
+            return Ok(());
+        };
+        self.hold_down(new);
+        self.poll(&format!("node {new} is not added"), |world| {
+            let counts_it = |node: &usize| {
+                world
+                    .member_of(*node)
+                    .is_some_and(|member| member.state.voters == up.len() + 1)
+            };
+            if world.members().contains(&new) && up.iter().all(counts_it) {
+                return Ok(true);
+            }
+            world.request_through_any(Change::Add(new), &up).map(|()| false)
+        })?;
+        let down = self.hold_down_some(up.len() / 2, &mut up);
+        self.log(new, || format!("is needed for a quorum; {down:?} are down"));
+        self.release(new);
+        self.expect_progress(&up, &down)
+    }
+
+    /// A removed member must keep voting until the others have a quorum without it.
+    fn remove_needed_member(&mut self) -> SimResult {
+        let mut up = self.members();
+        if up.len() < 3 || self.wiped.is_some() {
+            return Ok(());
+        }
+        let removed = up.swap_remove(self.rng.index(up.len()));
+        let down = self.hold_down_some((up.len() - 1) / 2, &mut up);
+        self.log(removed, || format!("is to be removed; {down:?} are down"));
+        self.poll(&format!("node {removed} is not removed"), |world| {
+            if !world.members().contains(&removed) {
+                return Ok(true);
+            }
+            world
+                .request_through_any(Change::Remove(removed), &up)
+                .map(|()| false)
+        })?;
+        self.expect_progress(&up, &down)
+    }
+
+    /// Requires that an envelope is ordered through `up`, and then restarts the nodes that are `down`.
+    fn expect_progress(&mut self, up: &[usize], down: &[usize]) -> SimResult {
+        let (start, mut is_accepted) = (self.now, false);
+        self.poll(&format!("{up:?} have a quorum but order nothing"), |world| {
+            if !is_accepted && world.now > start {
+                is_accepted = world.submit_envelope(up[0], RESERVED_ENVELOPES.end - 1)?;
+            }
+            Ok(is_accepted && world.invariants.acknowledged.counts().pending == 0)
+        })?;
+        for node in down {
+            self.release(*node);
+        }
+        Ok(())
+    }
+
+    /// Every node must get the block that changes the consensus type, and stop its core. One member may be down until all
+    /// others have stopped.
+    fn change_consensus_type(&mut self) -> SimResult {
+        let members = self.members();
+        let down = Some(self.rng.pick(&members)).filter(|_| members.len() > 2 && self.rng.chance(500));
+        if let Some(node) = down {
+            self.hold_down(node);
+        }
+        self.poll("the consensus type does not change", |world| {
+            if world.members().is_empty() {
+                return Ok(true);
+            }
+            // Only one of the members can get the config change ordered.
+            for run in world.running() {
+                if world.member(run).is_some() && is_raft(world.state(run).checks.rules()) {
+                    let submission = type_change(run.node, world.state(run).checks.rules())?;
+                    world.submit(run, submission)?;
+                }
+            }
+            Ok(false)
+        })?;
+        self.expect_cores_stopped(down)?;
+        if let Some(node) = down {
+            self.release(node);
+        }
+        self.expect_cores_stopped(None)
+    }
+
+    fn expect_cores_stopped(&mut self, except: Option<usize>) -> SimResult {
+        self.poll(
+            "a node stays on Raft after the consensus type has changed",
+            |world| {
+                let has_stopped = |node: usize| {
+                    let has_block = world
+                        .state_of(node)
+                        .is_some_and(|state| !is_raft(state.checks.rules()));
+                    world.nodes[node].runs == 0 || (has_block && world.member_of(node).is_none())
+                };
+                Ok((0..NODES).all(|node| Some(node) == except || has_stopped(node)))
+            },
+        )
+    }
+
+    /// Calls `attempt` periodically until it returns true. Reports `failure` after the progress timeout.
+    fn poll(&mut self, failure: &str, mut attempt: impl FnMut(&mut Self) -> SimResult<bool>) -> SimResult {
+        let deadline = self.now + PROGRESS_TIMEOUT;
+        while !attempt(self)? {
+            if self.now > deadline {
+                return Err(format!("liveness: {failure}"));
+            }
+            self.run_until(self.now + POLL_INTERVAL)?;
+        }
+        Ok(())
+    }
+
+    /// Takes `count` random nodes out of `up`, holds them down and returns them.
+    fn hold_down_some(&mut self, count: usize, up: &mut Vec<usize>) -> Vec<usize> {
+        let hold_down = |_| {
+            let node = up.swap_remove(self.rng.index(up.len()));
+            self.hold_down(node);
+            node
+        };
+        (0..count).map(hold_down).collect()
+    }
+
+    pub(super) fn divergence(&self) -> Option<String> {
+        let heights: Vec<_> = self.running().iter().map(|run| self.height(run.node).0).collect();
+        if heights.iter().any(|height| *height != heights[0]) {
+            return Some(format!("heights are {heights:?}"));
+        }
+        if let Some(node) = self
+            .members()
+            .into_iter()
+            .find(|node| self.member_of(*node).is_none())
+        {
+            return Some(format!("node {node} is listed but is not a consenter"));
+        }
+        let has_pending = |node: &usize| {
+            self.member_of(*node)
+                .is_some_and(|member| member.core.load().pending > 0)
+        };
+        if let Some(node) = (0..NODES).find(has_pending) {
+            return Some(format!("node {node} has pending envelopes"));
+        }
+        let lost = self.protocol.lost_logs.keys().next();
+        lost.map(|node| format!("node {node} has lost its log and is not replaced"))
+    }
+
+    /// Every ledger must contain exactly the blocks that were written.
+    pub(super) fn check_ledgers(&mut self) -> SimResult {
+        for run in self.running() {
+            let height = self.height(run.node);
+            for number in 0..height.0 {
+                let block = self.state(run).block(BlockNumber(number))?;
+                self.invariants.no_fork.written(run.node, &block)?;
+            }
+            if height.0 != self.invariants.no_fork.chain().len() as u64 {
+                return Err(format!("liveness: node {} has height {height}", run.node));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_batch_limits(&mut self) -> SimResult {
+        let mut rules = self.protocol.configs.first(&self.protocol.genesis)?;
+        for block in self.invariants.no_fork.chain() {
+            if is_config_block(block) {
+                rules = self.protocol.configs.get(block).unwrap_or(rules);
+            } else {
+                batch_limits::check(block, &rules.batch().limits)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Builds a config, signed by `node`, that changes the consensus type to solo. Ordain refuses such an update but other
+/// implementations admit it, so it bypasses validation.
+fn type_change(node: usize, rules: &Rules) -> SimResult<Submission> {
+    let (material, bundle) = (Material::get(), rules.bundle());
+    let mut config = bundle.config().clone();
+    let orderer = config
+        .channel_group
+        .as_mut()
+        .and_then(|root| root.groups.get_mut("Orderer"));
+    let value = orderer.and_then(|orderer| orderer.values.get_mut("ConsensusType"));
+    let value = value.ok_or("the config has no consensus type")?;
+    let mut consensus = ConsensusType::decode(value.value.clone()).map_err(violation)?;
+    "solo".clone_into(&mut consensus.r#type);
+    value.value = consensus.encode_to_vec().into();
+
+    let update = material
+        .update(bundle.config(), &config, bundle.sequence().0)
+        .ok_or("the type is unchanged")?;
+    let opened = Opened::open(update.clone()).map_err(violation)?;
+    let proposal = propose_config_update(bundle, opened.data).map_err(violation)?;
+    let data = encode_config_envelope(proposal.bundle.config(), &update);
+    let signer = EnvelopeSigner::new(material.nodes[node].clone(), material.channel.clone());
+    let nonce = nonce_of(u64::MAX - node as u64);
+    let envelope = signer.sign(HeaderType::Config, data.into(), nonce, Material::now());
+    Ok(Submission {
+        envelope: Envelope::from_received(envelope.bytes).map_err(violation)?,
+        kind: SubmissionKind::Config,
+        config_seq: bundle.sequence(),
+    })
+}

@@ -1,0 +1,161 @@
+//! Runs simulated Raft and BFT clusters, one per seed.
+//!
+//! | command | what runs |
+//! |---|---|
+//! | `cargo suite simulation` | 300 seeds of each protocol, and the checks of the simulation itself |
+//! | `cargo suite simulation bft` | only BFT; likewise `raft` |
+//! | `ORDAIN_SEEDS=a..b ...` | the seeds from a to b, excluding b |
+//! | `ORDAIN_SEED=n ... raft::seed` | one seed, with its trace |
+//!
+//! Each seed is a test. Seeds run in parallel and do not affect each other. A failure prints the violation and the command
+//! that reproduces it.
+//!
+//! Two kinds of tests check the simulation itself: a seed must produce the same trace hash twice, and planted bugs must be
+//! caught. Bugs inside a core are patches in `tests/faults`, which `just faults` applies.
+//!
+//! A trace starts with the seed's options. Read it from the end: the violation names a node, block or ticket. Each line has
+//! the simulated time in seconds, the node, and `<-` for an event or `->` for an action. In the Raft message
+//! `App 2->3 term 4 after 3/17 entries 1 commit 16`, 3/17 is the term and index of the preceding entry. In the BFT message
+//! `Commit 2/17 a4f0c1`, 2/17 is the view and sequence, followed by the start of the proposal's digest. Filter by node
+//! (`grep " n3 "`), then by `Persist`, `LeaderChanged`, `ViewStarted`, `becomes consenter` or `crashes`. Add the regression
+//! test to the core, because a change of the simulation can change the meaning of a seed.
+
+use std::ops::Range;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use libtest_mimic::{Arguments, Failed, Trial};
+use simulation::{Bft, Bug, Protocol, Raft, run};
+
+/// The seeds that run by default. One of them must catch each planted bug.
+const DEFAULT_SEEDS: Range<u64> = 0..300;
+const DETERMINISM_SEEDS: [u64; 4] = [3, 14, 159, 265];
+
+fn main() -> ExitCode {
+    let arguments = Arguments::from_args();
+    let selection = match Selection::from_env() {
+        Ok(selection) => selection,
+        Err(reason) => {
+            println!("FAIL {reason}");
+            return ExitCode::FAILURE;
+        }
+    };
+    let mut tests = selection.tests::<Raft>();
+    tests.extend(selection.tests::<Bft>());
+    // A panic is reported as a violation with its seed. The default hook would print it without the seed.
+    std::panic::set_hook(Box::new(|_| {}));
+    libtest_mimic::run(&arguments, tests).exit_code()
+}
+
+enum Selection {
+    Default,
+    Traced(u64),
+    Seeds(Range<u64>),
+}
+
+impl Selection {
+    fn from_env() -> Result<Self, String> {
+        if let Ok(seed) = std::env::var("ORDAIN_SEED") {
+            let seed = seed
+                .parse()
+                .map_err(|error| format!("ORDAIN_SEED={seed}: {error}"))?;
+            return Ok(Self::Traced(seed));
+        }
+        let Ok(seeds) = std::env::var("ORDAIN_SEEDS") else {
+            return Ok(Self::Default);
+        };
+        let bounds = seeds
+            .split_once("..")
+            .and_then(|(from, to)| Some((from.parse().ok()?, to.parse().ok()?)));
+        let (from, to) =
+            bounds.ok_or_else(|| format!("ORDAIN_SEEDS={seeds}: expected a range such as 0..3000"))?;
+        if from >= to {
+            return Err(format!("ORDAIN_SEEDS={seeds}: the range is empty"));
+        }
+        Ok(Self::Seeds(from..to))
+    }
+
+    fn tests<P: Protocol>(&self) -> Vec<Trial> {
+        let totals = Arc::new(Totals {
+            protocol: P::NAME,
+            events: AtomicU64::new(0),
+            blocks: AtomicUsize::new(0),
+        });
+        let test = |seed| seed_test::<P>(seed, matches!(self, Self::Traced(_)), Arc::clone(&totals));
+        match self {
+            Self::Default => self_checks::<P>().chain(DEFAULT_SEEDS.map(test)).collect(),
+            Self::Traced(seed) => vec![test(*seed)],
+            Self::Seeds(seeds) => seeds.clone().map(test).collect(),
+        }
+    }
+}
+
+/// The sums over all seeds of a protocol, printed when the last seed is done.
+struct Totals {
+    protocol: &'static str,
+    events: AtomicU64,
+    blocks: AtomicUsize,
+}
+
+impl Drop for Totals {
+    fn drop(&mut self) {
+        let (events, blocks) = (self.events.get_mut(), self.blocks.get_mut());
+        if *events > 0 {
+            eprintln!("all seeds of {}: {events} events, {blocks} blocks", self.protocol);
+        }
+    }
+}
+
+fn seed_test<P: Protocol>(seed: u64, verbose: bool, totals: Arc<Totals>) -> Trial {
+    Trial::test(format!("{}::seed::{seed}", P::NAME), move || {
+        let report = run::<P>(seed, None, verbose);
+        totals.events.fetch_add(report.events, Ordering::Relaxed);
+        totals.blocks.fetch_add(report.blocks, Ordering::Relaxed);
+        if verbose {
+            println!(
+                "{:?}, {} ms, hash {:016x}",
+                report.counts,
+                report.time.0 / 1000,
+                report.hash
+            );
+        }
+        let command = format!("ORDAIN_SEED={seed} cargo suite simulation {}::seed", P::NAME);
+        report.violation.map_or(Ok(()), |violation| {
+            Err(format!("{violation}\n  repeat: {command}").into())
+        })
+    })
+}
+
+fn self_checks<P: Protocol>() -> impl Iterator<Item = Trial> {
+    let planted = P::BUGS.iter().map(|&bug| {
+        let name = format!("{}: planted bug is caught: {bug:?}", P::NAME);
+        Trial::test(name, move || check_caught::<P>(bug))
+    });
+    let deterministic = DETERMINISM_SEEDS.map(|seed| {
+        let name = format!("{}: seed {seed} is deterministic", P::NAME);
+        Trial::test(name, move || check_deterministic::<P>(seed))
+    });
+    planted.chain(deterministic)
+}
+
+/// Some seed must fail with the bug and pass without it.
+fn check_caught<P: Protocol>(bug: Bug) -> Result<(), Failed> {
+    for seed in DEFAULT_SEEDS {
+        if let Some(violation) = run::<P>(seed, Some(bug), false).violation
+            && run::<P>(seed, None, false).violation.is_none()
+        {
+            println!("seed {seed}: {violation}");
+            return Ok(());
+        }
+    }
+    Err(format!("no seed in {DEFAULT_SEEDS:?} catches it").into())
+}
+
+fn check_deterministic<P: Protocol>(seed: u64) -> Result<(), Failed> {
+    let [first, second] = [(); 2].map(|()| run::<P>(seed, None, false).hash);
+    if first != second {
+        return Err(format!("the trace hashes are {first:016x} and {second:016x}").into());
+    }
+    Ok(())
+}
