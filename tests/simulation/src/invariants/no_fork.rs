@@ -12,13 +12,13 @@ use super::Violation;
 #[derive(Debug, Default)]
 pub struct NoFork(Vec<Written>);
 
-/// A block and the node that wrote it first.
+/// A block and the nodes that wrote it.
 #[derive(Debug)]
 pub struct Written {
     /// The full block, with data and metadata.
     pub block: Block,
     hash: Hash,
-    node: usize,
+    nodes: Vec<usize>,
 }
 
 impl NoFork {
@@ -29,14 +29,15 @@ impl NoFork {
         let hash = header_hash(header);
         if number == self.0.len() {
             let block = block.clone();
-            self.0.push(Written { block, hash, node });
+            let nodes = vec![node];
+            self.0.push(Written { block, hash, nodes });
             return Ok(());
         }
-        let known = self.0.get(number).ok_or_else(|| {
+        let known = self.0.get_mut(number).ok_or_else(|| {
             format!("no_fork: node {node} wrote block {number}, but no node wrote its predecessor")
         })?;
+        let first = known.nodes[0];
         let differs = |what| {
-            let first = known.node;
             Err(format!(
                 "no_fork: block {number} of node {node} differs in its {what} from that of node {first}"
             ))
@@ -50,7 +51,16 @@ impl NoFork {
         if consenter_metadata(&known.block) != consenter_metadata(block) {
             return differs("consenter metadata");
         }
+        known.nodes.push(node);
         Ok(())
+    }
+
+    /// Whether one of `nodes` has written a block that contains `entry`.
+    pub fn is_written_by(&self, nodes: &[usize], entry: &bytes::Bytes) -> bool {
+        self.0.iter().rev().any(|written| {
+            written.block.data.iter().any(|data| data.data.contains(entry))
+                && written.nodes.iter().any(|node| nodes.contains(node))
+        })
     }
 
     pub fn chain(&self) -> impl ExactSizeIterator<Item = &Block> {

@@ -8,6 +8,9 @@ use std::time::Duration;
 pub struct Micros(pub u64);
 
 impl Micros {
+    /// Later than any simulated time.
+    pub const NEVER: Self = Self(u64::MAX);
+
     pub const fn millis(millis: u64) -> Self {
         Self(millis * 1000)
     }
@@ -50,8 +53,9 @@ impl<T> Timeline<T> {
         self.inserted += 1;
     }
 
-    pub(super) fn pop(&mut self) -> Option<(Micros, T)> {
-        let ((time, _), entry) = self.entries.pop_first()?;
-        Some((time, entry))
+    /// Removes the earliest entry if it is due at or before `end`.
+    pub(super) fn pop_until(&mut self, end: Micros) -> Option<(Micros, T)> {
+        let first = self.entries.first_entry().filter(|first| first.key().0 <= end)?;
+        Some((first.key().0, first.remove()))
     }
 }

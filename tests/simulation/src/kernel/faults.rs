@@ -59,9 +59,16 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    fn pause(&mut self, node: usize) {
-        self.nodes[node].paused_until = self.now + self.rng.millis(50, 3_000);
+    pub(super) fn pause(&mut self, node: usize) {
+        let duration = self.rng.millis(50, 3_000);
+        self.nodes[node].paused_until = Some(self.now + duration);
         self.log(node, || "is paused");
+        self.schedule(duration, move |world| {
+            if world.nodes[node].paused_until == Some(world.now) {
+                world.resume(node);
+            }
+            Ok(())
+        });
     }
 
     fn slow_down_disk(&mut self, node: usize) {
@@ -88,7 +95,7 @@ impl<P: Protocol> World<P> {
     /// Discards the unsynced writes of a node whose process is gone, and schedules its restart.
     pub fn power_cycle(&mut self, run: Run) {
         self.invariants.acknowledged.run_ended(run);
-        self.nodes[run.node].paused_until = Micros(0);
+        self.resume(run.node);
         self.nodes[run.node].disk.crash();
         P::on_crash(self, run.node);
         let longest = self.rng.pick(&[60, 60, 900, 900, 6_000]);
@@ -155,16 +162,19 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// Ends the fault phase. Byzantine nodes stay Byzantine.
+    /// Ends all faults. Byzantine nodes stay Byzantine.
     pub(super) fn heal(&mut self) {
         self.log(0, || "all faults end");
-        self.in_fault_phase = false;
+        self.quorum.clear();
         self.network.heal();
-        for node in 0..P::NODES {
-            self.nodes[node].disk.heal();
-            self.nodes[node].sync = (Micros(100), Micros::millis(5));
-            self.nodes[node].paused_until = Micros(0);
-            P::on_heal(self, node);
-        }
+        (0..P::NODES).for_each(|node| self.heal_node(node));
+    }
+
+    pub(super) fn heal_node(&mut self, node: usize) {
+        self.nodes[node].disk.heal();
+        self.nodes[node].sync = (Micros(100), Micros::millis(5));
+        self.nodes[node].is_held_down = false;
+        self.resume(node);
+        P::on_heal(self, node);
     }
 }

@@ -9,7 +9,8 @@
 //! | file | contents |
 //! |---|---|
 //! | `protocol` | the trait that connects a consensus core to the kernel |
-//! | `runner` | the phases of one seed: faults, healing, final checks |
+//! | `runner` | the phases of one seed: faults, a healthy quorum, healing, final checks |
+//! | `quorum` | liveness while only a quorum is healthy |
 //! | `world`, `node` | the cluster's state and the event loop |
 //! | `rng`, `clock`, `options` | random numbers, simulated time, the parameters that a seed draws |
 //! | `driver` | steps a core, writes its log, and sends its messages |
@@ -28,6 +29,7 @@ mod network;
 mod node;
 mod options;
 mod protocol;
+mod quorum;
 mod rng;
 mod runner;
 pub mod trace;

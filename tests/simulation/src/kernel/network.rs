@@ -7,11 +7,13 @@ use consensus::MessageKind;
 
 use super::{Micros, Rng};
 
+/// The number of the partition that no timer ends.
+const PERMANENT: u64 = 0;
+
 #[derive(Debug)]
 pub struct Network {
     nodes: usize,
     links: Vec<Link>,
-    quality: LinkQuality,
     partitions: u64,
 }
 
@@ -27,7 +29,7 @@ pub struct LinkQuality {
 }
 
 impl LinkQuality {
-    const GOOD: Self = Self {
+    pub(super) const GOOD: Self = Self {
         delay: (Micros(200), Micros::millis(5)),
         loss: 0,
         duplicates: 0,
@@ -36,8 +38,9 @@ impl LinkQuality {
 }
 
 /// One direction of the connection between two nodes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct Link {
+    quality: LinkQuality,
     /// The partition that has cut the link.
     cut_by: Option<u64>,
     /// The number of the current submit stream.
@@ -79,18 +82,32 @@ pub(super) enum Delivery {
 impl Network {
     /// Connects all nodes. No submit stream is open yet.
     pub(super) fn new(nodes: usize, quality: LinkQuality) -> Self {
+        let link = Link {
+            quality,
+            cut_by: None,
+            stream: 0,
+            is_open: false,
+            last_arrival: [Micros(0); 3],
+        };
         Self {
             nodes,
-            links: vec![Link::default(); nodes * nodes],
-            quality,
+            links: vec![link; nodes * nodes],
             partitions: 0,
         }
     }
 
     /// Ends all partitions, losses and long delays.
     pub(super) fn heal(&mut self) {
-        self.quality = LinkQuality::GOOD;
-        self.links.iter_mut().for_each(|link| link.cut_by = None);
+        for (from, to) in self.pairs() {
+            self.set_link(from, to, LinkQuality::GOOD, false);
+        }
+    }
+
+    /// Sets the state of a link until further notice. Returns whether the link was cut before.
+    pub(super) fn set_link(&mut self, from: usize, to: usize, quality: LinkQuality, is_cut: bool) -> bool {
+        let link = self.link(from, to);
+        link.quality = quality;
+        std::mem::replace(&mut link.cut_by, is_cut.then_some(PERMANENT)).is_some()
     }
 
     pub(super) fn send(
@@ -100,13 +117,13 @@ impl Network {
         now: Micros,
         rng: &mut Rng,
     ) -> Delivery {
+        let link = self.link(from, to);
         let LinkQuality {
             delay: (low, high),
             loss,
             duplicates,
             breaks,
-        } = self.quality;
-        let link = self.link(from, to);
+        } = link.quality;
         if link.cut_by.is_some() || (kind == MessageKind::Submit && !link.is_open) {
             return Delivery::Failed(LinkEvent::NotConnected);
         }

@@ -26,7 +26,7 @@ pub struct Node<P: Protocol> {
     pub tick: Micros,
     /// Minimum and maximum latency of a disk sync.
     pub(super) sync: (Micros, Micros),
-    pub(super) paused_until: Micros,
+    pub(super) paused_until: Option<Micros>,
     pub is_byzantine: bool,
     /// Prevents restarts.
     pub(super) is_held_down: bool,
@@ -45,7 +45,7 @@ impl<P: Protocol> Node<P> {
             runs: 0,
             tick: Micros(tick / 1000 * (1000 + rng.between(0, drift)) - tick * drift / 2000),
             sync: options.sync,
-            paused_until: Micros(0),
+            paused_until: None,
             is_byzantine: false,
             is_held_down: false,
             process: None,

@@ -76,7 +76,7 @@ pub trait Protocol: Sized + 'static {
     fn inject(world: &mut World<Self>, run: Run, fault: Self::Fault) -> SimResult;
     fn on_crash(world: &mut World<Self>, node: usize);
     fn on_link(world: &mut World<Self>, from: usize, to: usize, event: LinkEvent);
-    /// Ends the protocol's own faults on a node, and starts the node if it should run.
+    /// Ends the protocol's own faults on a node, and starts the node if it should run. May be called more than once.
     fn on_heal(world: &mut World<Self>, node: usize);
     fn on_tick(_world: &mut World<Self>, _run: Run) -> SimResult {
         Ok(())
@@ -86,6 +86,11 @@ pub trait Protocol: Sized + 'static {
     /// Runs at the end of the fault phase.
     fn before_healing(_world: &mut World<Self>) -> SimResult {
         Ok(())
+    }
+    /// Returns the nodes to add to [`World::quorum`] so that it contains a quorum of the current config. The kernel calls
+    /// this at the start of the quorum phase and then periodically, because the config can still change.
+    fn extend_quorum(_world: &mut World<Self>) -> SimResult<Vec<usize>> {
+        Ok(Vec::new())
     }
     /// Returns the reason why the running nodes have not converged yet.
     fn unsettled(world: &World<Self>) -> Option<String>;

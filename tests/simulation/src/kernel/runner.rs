@@ -1,4 +1,4 @@
-//! Runs one seed: the fault phase, healing, and the final checks.
+//! Runs one seed: the fault phase, the quorum phase, healing, and the final checks.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -58,6 +58,7 @@ impl<P: Protocol> World<P> {
     fn simulate(&mut self) -> SimResult {
         self.run_until(self.options.fault_duration)?;
         P::before_healing(self)?;
+        self.run_quorum_phase()?;
         self.heal();
         self.settle("after the faults")?;
         P::finish(self)?;

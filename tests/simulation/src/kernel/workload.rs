@@ -12,6 +12,8 @@ use crate::invariants::acknowledged::identity;
 
 /// Envelopes that the fault phase does not use, so that they are fresh afterwards.
 pub const RESERVED_ENVELOPES: Range<usize> = ENVELOPES - 20..ENVELOPES;
+/// Envelopes that are reserved for the quorum phase.
+pub(super) const QUORUM_ENVELOPES: Range<usize> = RESERVED_ENVELOPES.start - 3..RESERVED_ENVELOPES.start;
 
 impl<P: Protocol> World<P> {
     pub(super) fn schedule_workload(&mut self) {
@@ -43,7 +45,7 @@ impl<P: Protocol> World<P> {
     /// Returns the index of an unused envelope, or occasionally of a used one.
     fn next_envelope(&mut self) -> usize {
         let used = self.envelopes;
-        if used == RESERVED_ENVELOPES.start || (used > 0 && self.rng.chance(self.options.repeats)) {
+        if used == QUORUM_ENVELOPES.start || (used > 0 && self.rng.chance(self.options.repeats)) {
             return self.rng.index(used);
         }
         if P::BYZANTINE {

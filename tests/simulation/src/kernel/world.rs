@@ -24,10 +24,14 @@ pub struct World<P: Protocol> {
     pub rng: Rng,
     pub now: Micros,
     timeline: Timeline<Task<P>>,
+    /// The tasks that wait for each paused node, in order.
+    deferred: Vec<Vec<Task<P>>>,
     pub network: Network,
     pub nodes: Vec<Node<P>>,
-    /// True until the cluster is healed.
+    /// True until the quorum phase begins.
     pub in_fault_phase: bool,
+    /// The healthy nodes during the quorum phase. Empty in all other phases.
+    pub quorum: Vec<usize>,
     /// The node that has lost durable data. At most one node loses data in a simulation.
     pub wiped: Option<usize>,
     /// How many distinct envelopes clients have used.
@@ -69,8 +73,10 @@ impl<P: Protocol> World<P> {
             rng,
             now: Micros(0),
             timeline: Timeline::new(),
+            deferred: (0..P::NODES).map(|_| Vec::new()).collect(),
             nodes,
             in_fault_phase: true,
+            quorum: Vec::new(),
             wiped: None,
             envelopes: 0,
             updates: 0,
@@ -88,16 +94,23 @@ impl<P: Protocol> World<P> {
     }
 
     pub fn run_until(&mut self, end: Micros) -> SimResult {
-        while self.now < end
-            && let Some((time, task)) = self.timeline.pop()
-        {
+        while let Some((time, task)) = self.timeline.pop_until(end) {
             self.now = time;
             match task.node.filter(|node| self.is_paused(*node)) {
-                Some(node) => self.timeline.push(self.nodes[node].paused_until, task),
+                Some(node) => self.deferred[node].push(task),
                 None => (task.callback)(self)?,
             }
         }
+        self.now = self.now.max(end);
         Ok(())
+    }
+
+    /// Ends a node's pause, and schedules the tasks that have waited for it.
+    pub(super) fn resume(&mut self, node: usize) {
+        self.nodes[node].paused_until = None;
+        for task in std::mem::take(&mut self.deferred[node]) {
+            self.timeline.push(self.now, task);
+        }
     }
 
     /// Schedules a task that belongs to no node.
@@ -199,7 +212,7 @@ impl<P: Protocol> World<P> {
     }
 
     fn is_paused(&self, node: usize) -> bool {
-        self.nodes[node].paused_until > self.now
+        self.nodes[node].paused_until.is_some()
     }
 
     /// Whether a request from `from` reaches `to` and is not stalled by a pause.
