@@ -49,8 +49,8 @@ fn rules_of(rules: &Arc<Rules>, name: &str) -> Option<Arc<Rules>> {
     (rules.bundle().channel_id().as_str() == name).then(|| rules.clone())
 }
 
-/// Number of signatures by one key that is needed to exercise every verification path.
-const BATCH: usize = 20;
+/// Number of signatures by one key that exercises every verification path. A P-256 key gets its table after 24.
+const BATCH: usize = 26;
 
 /// Like [`processor::process`], but verifies the signature in a batch, as a busy stream does.
 fn in_a_batch(received: Bytes, rules: &Arc<Rules>, now: SystemTime) -> Result<Verdict, ProcessError> {

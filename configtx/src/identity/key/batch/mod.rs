@@ -133,3 +133,6 @@ fn ed25519_claim<'a>(check: &SignatureCheck<'a>) -> Option<ed25519_batch::Claim<
         signature: Signature::from_slice(check.signature).ok()?,
     })
 }
+
+#[cfg(test)]
+mod tests;
