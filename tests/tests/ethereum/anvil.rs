@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use devnet::{Log, Process};
@@ -13,13 +14,14 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use services::account::ChannelTag;
 use tests::fixture::ports;
+use tokio::sync::Mutex;
+use tokio::time::sleep;
 
 use super::{TIMEOUT, until};
 
 /// Chain ID of the local node.
 pub(crate) const CHAIN: u64 = 31_337;
-/// Seconds from one block to the next, until mining is first paused.
-const BLOCK_TIME: &str = "0.2";
+const BLOCK_TIME: Duration = Duration::from_secs(1);
 /// Function selector of `deposit(bytes32)`.
 const DEPOSIT: &str = "b214faa5";
 /// Wei per unit of the asset.
@@ -32,8 +34,10 @@ const DEPOSITOR: &str = "0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266";
 
 /// The node, which is stopped on drop.
 pub(crate) struct Anvil {
-    url: String,
-    http: Client,
+    rpc: Rpc,
+    /// Locked while a block is mined. The test mines the blocks itself, because pausing anvil's own miner does not wait
+    /// for the current block, and a reorganisation during that block leaves a gap in the chain (anvil 1.7.1).
+    mining: Arc<Mutex<()>>,
     pub(crate) contract: String,
     /// Number of the block in which the contract was deployed.
     deployed: u64,
@@ -56,24 +60,29 @@ impl Anvil {
         let mut command = Command::new("anvil");
         command
             .args(["--host", "127.0.0.1", "--port", &port.to_string()])
-            .args(["--block-time", BLOCK_TIME])
+            .arg("--no-mining")
             .stdin(Stdio::null());
         let log = Log::append(&folder.join("anvil.log")).expect("a log");
         let process = Process::start(command, log).expect(
             "anvil starts; agent/listeners/contract/check installs it, and its folder must be on the PATH",
         );
         let http = Client::builder().no_proxy().timeout(TIMEOUT).build();
-        let mut anvil = Self {
+        let rpc = Rpc {
             url: format!("http://127.0.0.1:{port}"),
             http: http.expect("a client"),
+        };
+        let mut anvil = Self {
+            rpc,
+            mining: Arc::default(),
             contract: String::new(),
             deployed: 0,
             process,
         };
         until("anvil answers", async || {
-            anvil.try_ask("eth_chainId", json!([])).await.is_some()
+            anvil.rpc.try_ask("eth_chainId", json!([])).await.is_some()
         })
         .await;
+        tokio::spawn(mine(anvil.rpc.clone(), Arc::clone(&anvil.mining)));
         let receipt = anvil.deploy(channel, voters).await;
         let contract = receipt["contractAddress"]
             .as_str()
@@ -84,9 +93,141 @@ impl Anvil {
 
     /// Returns the JSON-RPC URL for providers.
     pub(crate) fn url(&self) -> &str {
-        &self.url
+        &self.rpc.url
     }
 
+    async fn deploy(&self, channel: &ChannelTag, voters: &[&str]) -> Value {
+        let escrow: Value = serde_json::from_str(ESCROW).expect("the compiled contract");
+        let mut data = escrow["bytecode"].as_str().expect("bytecode").to_owned();
+        // An array is encoded as its offset, followed by its length.
+        data += &format!("{}{:064x}{:064x}", hex::encode(channel.0), 64, voters.len());
+        for voter in voters {
+            data += &format!("{:0>64}{:064x}", voter.trim_start_matches("0x"), 1);
+        }
+        let transaction = json!([{"from": DEPOSITOR, "data": data}]);
+        let hash = self.rpc.ask("eth_sendTransaction", transaction).await;
+        until("the contract is there", async || {
+            self.receipt(&hash).await.is_some()
+        })
+        .await;
+        let receipt = self.receipt(&hash).await.expect("a receipt");
+        assert_eq!(receipt["status"], "0x1", "{receipt}");
+        receipt
+    }
+
+    async fn receipt(&self, hash: &Value) -> Option<Value> {
+        let receipt = self.rpc.try_ask("eth_getTransactionReceipt", json!([hash])).await;
+        receipt.filter(|receipt| !receipt.is_null())
+    }
+
+    /// Makes deposits for accounts, a batch in each block, and returns the hashes of their transactions.
+    ///
+    /// No block is mined while a batch is sent: anvil 1.7.1 may leave a transaction queued forever if it arrives while
+    /// the transaction with the previous nonce is being mined.
+    pub(crate) async fn deposit(&self, deposits: &[(String, u64)]) -> Vec<Value> {
+        let _mining = self.mining.lock().await;
+        let mut hashes = Vec::new();
+        for batch in deposits.chunks(BATCH_MAX) {
+            hashes.extend(self.send_deposits(batch).await);
+            self.rpc.ask("evm_mine", json!([])).await;
+        }
+        let missing = self.missing(&hashes).await;
+        assert!(missing.is_empty(), "deposits in no block: {missing:?}");
+        hashes
+    }
+
+    async fn send_deposits(&self, deposits: &[(String, u64)]) -> Vec<Value> {
+        let sent = self
+            .rpc
+            .ask("eth_getTransactionCount", json!([DEPOSITOR, "latest"]))
+            .await;
+        let transaction = |(nonce, (account, amount)): (u64, &(String, u64))| {
+            json!([{
+                "from": DEPOSITOR,
+                "nonce": format!("{nonce:#x}"),
+                "to": self.contract,
+                "value": format!("{:#x}", u128::from(*amount) * UNIT),
+                "data": format!("0x{DEPOSIT}{account}"),
+                "gas": "0x186a0",
+            }])
+        };
+        let transactions: Vec<_> = (number(&sent)..).zip(deposits).map(transaction).collect();
+        self.rpc.ask_all("eth_sendTransaction", &transactions).await
+    }
+
+    /// Returns the indices of the transactions that are not in any block.
+    pub(crate) async fn missing(&self, hashes: &[Value]) -> Vec<usize> {
+        let params: Vec<_> = hashes.iter().map(|hash| json!([hash])).collect();
+        let receipts = self.rpc.ask_all("eth_getTransactionReceipt", &params).await;
+        let missing = receipts
+            .iter()
+            .enumerate()
+            .filter(|(_, receipt)| receipt.is_null());
+        missing.map(|(place, _)| place).collect()
+    }
+
+    async fn newest(&self) -> u64 {
+        number(&self.rpc.ask("eth_blockNumber", json!([])).await)
+    }
+
+    /// Replaces the last `depth` blocks. With `keeps`, their transactions are included again in later blocks. Otherwise
+    /// they are dropped.
+    pub(crate) async fn reorganise(&self, depth: u64, keeps: bool) {
+        until("the contract is old enough to stay", async || {
+            self.newest().await > self.deployed + depth
+        })
+        .await;
+        let _mining = self.mining.lock().await;
+        let newest = self.newest().await;
+        let mut again = Vec::new();
+        let kept = if keeps { depth } else { 0 };
+        for place in 0..kept {
+            let block = format!("{:#x}", newest + 1 + place - depth);
+            let block = self.rpc.ask("eth_getBlockByNumber", json!([block, false])).await;
+            for hash in block["transactions"].as_array().expect("transactions") {
+                let raw = self.rpc.ask("eth_getRawTransactionByHash", json!([hash])).await;
+                again.push(json!([raw, (place + 1).min(depth - 1)]));
+            }
+        }
+        self.rpc.ask("anvil_reorg", json!([depth, again])).await;
+    }
+
+    /// Returns the balances of these addresses, in units of the asset.
+    pub(crate) async fn balances(&self, addresses: &[String]) -> Vec<u64> {
+        let params: Vec<_> = addresses
+            .iter()
+            .map(|address| json!([address, "latest"]))
+            .collect();
+        let balances = self.rpc.ask_all("eth_getBalance", &params).await;
+        let amount = |wei: &Value| {
+            let wei = wei.as_str().expect("a number").trim_start_matches("0x");
+            let wei = u128::from_str_radix(wei, 16).expect("a number");
+            assert_eq!(wei % UNIT, 0, "part of a unit");
+            u64::try_from(wei / UNIT).expect("an amount")
+        };
+        balances.iter().map(amount).collect()
+    }
+}
+
+/// Mines blocks at a fixed interval until anvil stops.
+async fn mine(rpc: Rpc, mining: Arc<Mutex<()>>) {
+    loop {
+        sleep(BLOCK_TIME).await;
+        let _mining = mining.lock().await;
+        if rpc.try_ask("evm_mine", json!([])).await.is_none() {
+            return;
+        }
+    }
+}
+
+/// A JSON-RPC client.
+#[derive(Clone)]
+struct Rpc {
+    url: String,
+    http: Client,
+}
+
+impl Rpc {
     async fn send(&self, body: &Value) -> Option<Value> {
         let request = self.http.post(&self.url).header(CONTENT_TYPE, "application/json");
         let answer = request.body(body.to_string()).send().await.ok()?;
@@ -118,128 +259,6 @@ impl Anvil {
             answers.extend(found.into_values());
         }
         answers
-    }
-
-    async fn deploy(&self, channel: &ChannelTag, voters: &[&str]) -> Value {
-        let escrow: Value = serde_json::from_str(ESCROW).expect("the compiled contract");
-        let mut data = escrow["bytecode"].as_str().expect("bytecode").to_owned();
-        // An array is encoded as its offset, followed by its length.
-        data += &format!("{}{:064x}{:064x}", hex::encode(channel.0), 64, voters.len());
-        for voter in voters {
-            data += &format!("{:0>64}{:064x}", voter.trim_start_matches("0x"), 1);
-        }
-        let transaction = json!([{"from": DEPOSITOR, "data": data}]);
-        let hash = self.ask("eth_sendTransaction", transaction).await;
-        until("the contract is there", async || {
-            self.receipt(&hash).await.is_some()
-        })
-        .await;
-        let receipt = self.receipt(&hash).await.expect("a receipt");
-        assert_eq!(receipt["status"], "0x1", "{receipt}");
-        receipt
-    }
-
-    async fn receipt(&self, hash: &Value) -> Option<Value> {
-        let receipt = self.try_ask("eth_getTransactionReceipt", json!([hash])).await;
-        receipt.filter(|receipt| !receipt.is_null())
-    }
-
-    /// Makes deposits for accounts, a batch in each block, and returns the hashes of their transactions.
-    ///
-    /// Mining is paused while a batch is sent: anvil 1.7.1 may leave a transaction queued forever if it arrives while
-    /// the transaction with the previous nonce is being mined.
-    pub(crate) async fn deposit(&self, deposits: &[(String, u64)]) -> Vec<Value> {
-        self.pause_mining().await;
-        let mut hashes = Vec::new();
-        for batch in deposits.chunks(BATCH_MAX) {
-            hashes.extend(self.send_deposits(batch).await);
-            self.ask("evm_mine", json!([])).await;
-        }
-        self.resume_mining().await;
-        let missing = self.missing(&hashes).await;
-        assert!(missing.is_empty(), "deposits in no block: {missing:?}");
-        hashes
-    }
-
-    async fn pause_mining(&self) {
-        self.ask("anvil_setIntervalMining", json!([0])).await;
-    }
-
-    /// Mines one block per second, because the call accepts only whole seconds.
-    async fn resume_mining(&self) {
-        self.ask("anvil_setIntervalMining", json!([1])).await;
-    }
-
-    async fn send_deposits(&self, deposits: &[(String, u64)]) -> Vec<Value> {
-        let sent = self
-            .ask("eth_getTransactionCount", json!([DEPOSITOR, "latest"]))
-            .await;
-        let transaction = |(nonce, (account, amount)): (u64, &(String, u64))| {
-            json!([{
-                "from": DEPOSITOR,
-                "nonce": format!("{nonce:#x}"),
-                "to": self.contract,
-                "value": format!("{:#x}", u128::from(*amount) * UNIT),
-                "data": format!("0x{DEPOSIT}{account}"),
-                "gas": "0x186a0",
-            }])
-        };
-        let transactions: Vec<_> = (number(&sent)..).zip(deposits).map(transaction).collect();
-        self.ask_all("eth_sendTransaction", &transactions).await
-    }
-
-    /// Returns the indices of the transactions that are not in any block.
-    pub(crate) async fn missing(&self, hashes: &[Value]) -> Vec<usize> {
-        let params: Vec<_> = hashes.iter().map(|hash| json!([hash])).collect();
-        let receipts = self.ask_all("eth_getTransactionReceipt", &params).await;
-        let missing = receipts
-            .iter()
-            .enumerate()
-            .filter(|(_, receipt)| receipt.is_null());
-        missing.map(|(place, _)| place).collect()
-    }
-
-    async fn newest(&self) -> u64 {
-        number(&self.ask("eth_blockNumber", json!([])).await)
-    }
-
-    /// Replaces the last `depth` blocks. With `keeps`, their transactions are included again in later blocks. Otherwise
-    /// they are dropped.
-    pub(crate) async fn reorganise(&self, depth: u64, keeps: bool) {
-        until("the contract is old enough to stay", async || {
-            self.newest().await > self.deployed + depth
-        })
-        .await;
-        self.pause_mining().await;
-        let newest = self.newest().await;
-        let mut again = Vec::new();
-        let kept = if keeps { depth } else { 0 };
-        for place in 0..kept {
-            let block = format!("{:#x}", newest + 1 + place - depth);
-            let block = self.ask("eth_getBlockByNumber", json!([block, false])).await;
-            for hash in block["transactions"].as_array().expect("transactions") {
-                let raw = self.ask("eth_getRawTransactionByHash", json!([hash])).await;
-                again.push(json!([raw, (place + 1).min(depth - 1)]));
-            }
-        }
-        self.ask("anvil_reorg", json!([depth, again])).await;
-        self.resume_mining().await;
-    }
-
-    /// Returns the balances of these addresses, in units of the asset.
-    pub(crate) async fn balances(&self, addresses: &[String]) -> Vec<u64> {
-        let params: Vec<_> = addresses
-            .iter()
-            .map(|address| json!([address, "latest"]))
-            .collect();
-        let balances = self.ask_all("eth_getBalance", &params).await;
-        let amount = |wei: &Value| {
-            let wei = wei.as_str().expect("a number").trim_start_matches("0x");
-            let wei = u128::from_str_radix(wei, 16).expect("a number");
-            assert_eq!(wei % UNIT, 0, "part of a unit");
-            u64::try_from(wei / UNIT).expect("an amount")
-        };
-        balances.iter().map(amount).collect()
     }
 }
 
