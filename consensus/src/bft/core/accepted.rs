@@ -15,7 +15,7 @@ use crate::bft::proposal;
 use crate::bft::records::Record;
 use crate::bft::request::RequestId;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct AcceptedProposal {
     /// The view and sequence in the proposal's metadata, which Commit messages also carry.
     pub(super) at: Position,
@@ -47,7 +47,7 @@ pub(super) enum Phase {
 }
 
 /// A Commit that this member has signed for its accepted proposal.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Lock {
     commit: Commit,
     /// The view that the Commit counts in.

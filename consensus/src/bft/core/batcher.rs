@@ -10,7 +10,7 @@ use crate::bft::options::BftConfig;
 use crate::bft::request::Request;
 use crate::ticket::TimerToken;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Batcher {
     token: u64,
     is_timer_armed: bool,

@@ -13,7 +13,7 @@ use super::{Action, Notice};
 use crate::bft::request::{Request, RequestId};
 use crate::transport::{ClusterMessage, MessageKind};
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Forwarder {
     /// Requests that the leader is not known to have.
     unsent: Vec<RequestId>,

@@ -36,7 +36,7 @@ impl BlockRequests {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct RequestHistory {
     newest: BTreeMap<RequestId, BlockNumber>,
     /// Oldest first.

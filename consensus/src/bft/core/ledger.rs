@@ -15,7 +15,7 @@ use crate::bft::options::BftConfig;
 use crate::bft::proposal::{BadProposal, Decision, ExpectedBlock, into_block};
 use crate::bft::request::RequestId;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Ledger {
     tip: Tip,
     /// Decoded metadata of `tip`.

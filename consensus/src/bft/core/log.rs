@@ -14,7 +14,7 @@ use crate::bft::signature::made_for;
 use crate::wal::{EntryKind, Identity, LogEntry, LogWrite};
 
 /// Writes are numbered from 1. Number 0 denotes the contents at startup.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Log {
     next_entry: u64,
     issued: u64,

@@ -17,14 +17,14 @@ const REFUSAL_NOTICE_TICKS: u64 = 40;
 /// Maximum number of positions per tick for which votes are resent to one member.
 const ASSISTS_MAX: usize = 8;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Membership {
     own: ConsenterId,
     config: BftConfig,
     peers: BTreeMap<ConsenterId, Activity>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Activity {
     heard_at: Option<u64>,
     refused_at: Option<u64>,

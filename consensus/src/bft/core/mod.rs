@@ -91,7 +91,7 @@ use view_change::{Complaints, ViewChanger};
 pub const TICK: Duration = Duration::from_millis(250);
 
 /// A member of one BFT channel.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct BftCore {
     members: Membership,
     ledger: Ledger,

@@ -21,7 +21,7 @@ const STALL_TICKS: u64 = 2;
 const UNDECIDED_TICKS: u64 = 20;
 
 /// Times are in ticks.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Monitor {
     leader_heard_at: u64,
     /// The tick since which the leader has been one sequence ahead.

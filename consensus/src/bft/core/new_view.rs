@@ -25,7 +25,7 @@ use crate::bft::proposal::Decision;
 use crate::bft::signature::{read_view_data, sign_view_data};
 use crate::support::Keys;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct NewViewExchange {
     /// The newest view data of each sender, for views that this member leads.
     view_data: BTreeMap<ConsenterId, Received<SignedViewData>>,
@@ -47,7 +47,7 @@ pub(super) struct NewViewExchange {
     valid: BTreeMap<ConsenterId, ViewData>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Received<T> {
     view: u64,
     message: T,

@@ -5,7 +5,7 @@
 //! members use random nonces.
 
 /// Generates a unique nonce for each signature.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Nonces(u64);
 
 impl Nonces {

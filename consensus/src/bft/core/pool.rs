@@ -17,7 +17,7 @@ use crate::support::RevalidateError;
 use crate::ticket::{TicketError, TicketId};
 use crate::wal::LogWrite;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Pool {
     queue: RequestQueue,
     history: RequestHistory,

@@ -15,7 +15,7 @@ const SHARE_BYTES_MIN: usize = 16 << 20;
 /// Position in order of arrival. Never reused.
 type Arrival = u64;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct RequestQueue {
     pending: BTreeMap<Arrival, Pending>,
     by_id: BTreeMap<RequestId, Arrival>,
@@ -43,7 +43,7 @@ impl Share {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Pending {
     pub(super) request: Request,
     /// Tickets of the local clients that are waiting for this request.
@@ -54,7 +54,7 @@ pub(super) struct Pending {
 }
 
 /// The timeout state of a request. Times are in ticks.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Timer {
     pub(super) since: u64,
     /// When the request was last forwarded to the current leader.

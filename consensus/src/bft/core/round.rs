@@ -30,7 +30,7 @@ use crate::support::Keys;
 /// `NewView`. Capped at a quarter of the view-change timeout.
 const FINISH_DELAY_TICKS: u64 = 8;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Round {
     accepted: Option<AcceptedProposal>,
     /// The accepted proposal of the last decided sequence. Lagging members need this member's votes for it.

@@ -9,7 +9,7 @@ use crate::chain::Ended;
 /// Maximum number of ticks that a leader waits for its successor. If all members stop together, there is no successor.
 const HANDOVER_TICKS: u64 = 3;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Shutdown {
     state: RunState,
     timeout: Duration,
@@ -17,7 +17,7 @@ pub(super) struct Shutdown {
     deadline: Option<u64>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RunState {
     Running,
     /// Ordering the requests of this node's clients before stopping.

@@ -17,7 +17,7 @@ use super::view_change::ViewChanger;
 use super::votes::Position;
 use crate::bft::reach::LogReach;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Silence {
     /// The first state reported by each member. Later states would keep moving the goal while the channel orders
     /// blocks.
@@ -28,7 +28,7 @@ pub(super) struct Silence {
 }
 
 /// The point that the channel must pass before this member votes again.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Goal {
     /// The highest position at which this member may have voted.
     position: Position,

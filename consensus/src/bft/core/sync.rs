@@ -23,7 +23,7 @@ const RESPONSE_TICKS: u64 = 12;
 const BACKOFF_MIN: u64 = 2;
 const BACKOFF_MAX: u64 = 40;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Synchronizer {
     is_scheduled: bool,
     is_fetching: bool,

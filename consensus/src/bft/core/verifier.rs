@@ -9,7 +9,7 @@ use crate::bft::proposal::ExpectedBlock;
 /// Maximum number of running validations. Includes cancelled validations, which run to completion.
 const RUNNING_MAX: usize = 2;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Verifier {
     /// The proposal of the newest validation, unless that validation was cancelled or has finished.
     pending: Option<Proposal>,

@@ -23,7 +23,7 @@ use crate::bft::options::BftConfig;
 const TIMEOUT_FACTOR_MAX: u64 = 4;
 
 /// Times are in ticks.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ViewChanger {
     /// See [`Snapshot`] for the meaning of `running` and `current`.
     running: u64,

@@ -23,7 +23,7 @@ impl Position {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Votes {
     /// Each proposal is from the leader of its view.
     proposals: VecDeque<PrePrepare>,
@@ -31,7 +31,7 @@ pub(super) struct Votes {
     commits: BTreeMap<ConsenterId, VecDeque<CommitVote>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct CommitVote {
     commit: Commit,
     /// The view that the Commit was created for: its proposal's view, or a later view that finishes the proposal.
