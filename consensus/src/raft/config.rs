@@ -48,7 +48,13 @@ impl Consenter for RaftConsenter {
         support: Arc<dyn ConsenterSupport>,
         metadata: ConsenterMetadata,
     ) -> Result<Arc<dyn Chain>, HandleChainError> {
-        let start = opening::open(&*support, &metadata, &self.node, [random(), random()])?;
+        let settings = opening::StartSettings {
+            tick_override: self.node.tick_override,
+            eviction_suspicion: self.node.eviction_suspicion,
+            seed: random(),
+            incarnation: random(),
+        };
+        let start = opening::open(&*support, &metadata, &*self.node.wal.log, settings)?;
         let tick = start.tick;
         let election_timeout = tick.saturating_mul(start.config.options.election_ticks);
         let election_timeout = election_timeout.min(ELECTION_TIMEOUT_MAX);

@@ -14,7 +14,8 @@
 //! | `node`, `wire` | wrapper of raft-rs; conversion and checks of its messages |
 //! | [`config`] | [`RaftConsenter`] and its settings |
 //! | [`ledger_only`] | creates a log for existing blocks, and checks whether a log fits them |
-//! | `opening`, `block_metadata` | initial state of a chain; consenter metadata in blocks |
+//! | `channel_state`, [`responses`] | read access to ledger and config; events from the results of queries |
+//! | [`opening`], `block_metadata` | initial state of a chain; consenter metadata in blocks |
 //! | `chain`, `inbox` | the [`Chain`](crate::Chain) in front of a driver, and its incoming messages |
 //! | `driver` | the task that runs the core |
 //! | `error` | [`StateError`]: unusable config, ledger or log |
@@ -25,6 +26,7 @@
 
 mod block_metadata;
 mod chain;
+mod channel_state;
 pub mod config;
 pub mod core;
 mod driver;
@@ -35,7 +37,8 @@ mod members;
 pub mod membership;
 mod node;
 mod notices;
-mod opening;
+pub mod opening;
+pub mod responses;
 pub mod validator;
 mod wire;
 
@@ -43,6 +46,7 @@ mod wire;
 mod tests;
 
 pub use block_metadata::{first_block_metadata, read_block_metadata};
+pub use channel_state::ChannelState;
 pub use config::{RaftConsenter, RaftNode};
 pub use error::StateError;
 pub use membership::{MemberChange, MembershipError};

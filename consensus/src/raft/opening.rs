@@ -12,26 +12,37 @@ use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::block_metadata::{consenter_ids, first_block_metadata, read, read_block_metadata};
-use super::config::RaftNode;
+use super::channel_state::ChannelState;
 use super::core::{ConfigInForce, Origin, Start, Tip};
 use super::error::StateError;
 use super::ledger_only::{loss, new_log};
 use crate::consenter::{ConsenterMetadata, HandleChainError};
 use crate::member::Member;
-use crate::support::{BlockReadError, ConsenterSupport, find_block, read_block};
+use crate::support::BlockReadError;
 use crate::wal::{Identity, LogError, LogState, LogWrite, Wal};
 
 /// Timeout for ordering accepted envelopes during a halt, when other members can continue.
 const HALT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Loads the initial state of a channel's chain. `metadata` is the latest block's consenter metadata. The seed and
-/// incarnation must be unique per chain, since one process may run several chains of a channel in succession. Performs
-/// blocking I/O.
-pub(super) fn open(
-    support: &dyn ConsenterSupport,
+/// The parts of a chain's initial state that are not stored.
+#[derive(Clone, Copy, Debug)]
+pub struct StartSettings {
+    /// Overrides the tick interval of the channel's config.
+    pub tick_override: Option<Duration>,
+    pub eviction_suspicion: Duration,
+    /// The seed and incarnation must be unique per chain, since one process may run several chains of a channel in
+    /// succession.
+    pub seed: u64,
+    pub incarnation: u64,
+}
+
+/// Loads the initial state of a channel's chain. `metadata` is the latest block's consenter metadata. Performs blocking
+/// I/O.
+pub fn open(
+    support: &(impl ChannelState + ?Sized),
     metadata: &ConsenterMetadata,
-    node: &RaftNode,
-    [seed, incarnation]: [u64; 2],
+    log: &dyn Wal,
+    settings: StartSettings,
 ) -> Result<Start, HandleChainError> {
     let unusable = |error: StateError| HandleChainError::Unusable {
         reason: error.to_string(),
@@ -50,16 +61,16 @@ pub(super) fn open(
         .get(place)
         .copied();
     let id = id.ok_or(HandleChainError::NotMember)?;
-    let log = own_log(support, &tip, id, (members == 1, takes_over), &*node.wal.log).map_err(unusable)?;
+    let log = own_log(support, &tip, id, (members == 1, takes_over), log).map_err(unusable)?;
     let origin = log.retired.as_ref().map(|_| origin(support)).transpose();
     Ok(Start {
         channel: support.channel_id().clone(),
         id,
-        tick: node.tick_override.unwrap_or(config.options.tick_interval),
-        eviction_suspicion: node.eviction_suspicion,
+        tick: settings.tick_override.unwrap_or(config.options.tick_interval),
+        eviction_suspicion: settings.eviction_suspicion,
         halt_time: HALT_TIMEOUT,
-        seed,
-        incarnation,
+        seed: settings.seed,
+        incarnation: settings.incarnation,
         origin: origin.map_err(unusable)?,
         log,
         tip,
@@ -69,10 +80,12 @@ pub(super) fn open(
 
 /// Whether the latest block is the config block that switched the channel to Raft. Returns false for an unreadable
 /// ledger; that error is reported elsewhere.
-fn is_first_of_raft(support: &dyn ConsenterSupport) -> bool {
+fn is_first_of_raft(support: &(impl ChannelState + ?Sized)) -> bool {
     let kind_before = || {
-        let before = read_block(support, BlockNumber(support.height().0.checked_sub(2)?)).ok()?;
-        let config = read_block(support, last_config(&before).ok()?).ok()?;
+        let before = support
+            .read_block(BlockNumber(support.height().0.checked_sub(2)?))
+            .ok()?;
+        let config = support.read_block(last_config(&before).ok()?).ok()?;
         let config = Bundle::from_block(&config).ok()?;
         Some(config.orderer().consensus_type.kind.clone())
     };
@@ -81,7 +94,7 @@ fn is_first_of_raft(support: &dyn ConsenterSupport) -> bool {
 
 /// Loads the log from disk. If the log is lost, either starts a new log or records the loss.
 fn own_log(
-    support: &dyn ConsenterSupport,
+    support: &(impl ChannelState + ?Sized),
     tip: &Tip,
     id: ConsenterId,
     (is_alone, takes_over): (bool, bool),
@@ -143,17 +156,18 @@ fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_alone: bool, takes_
     }
 }
 
-fn origin(support: &dyn ConsenterSupport) -> Result<Origin, StateError> {
+/// Returns the hashes that identify the chain in the ledger.
+pub fn origin(support: &(impl ChannelState + ?Sized)) -> Result<Origin, StateError> {
     let hash = |block: Block| block.header.as_ref().map(header_hash);
-    let genesis = hash(read_block(support, BlockNumber::GENESIS)?);
+    let genesis = hash(support.read_block(BlockNumber::GENESIS)?);
     let genesis = genesis.ok_or(StateError::NoHeader(BlockNumber::GENESIS))?;
-    let first = find_block(support, BlockNumber(1))?.and_then(hash);
+    let first = support.find_block(BlockNumber(1))?.and_then(hash);
     Ok(Origin { genesis, first })
 }
 
 /// Records that a follower will advance the ledger beyond the log. A member whose certificate was rotated returns under
 /// the same id once the node has the new certificate.
-pub(super) fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), LogError> {
+pub fn note_pulls(channel: &ChannelId, log: &dyn Wal) -> Result<(), LogError> {
     let state = log.load(channel)?;
     match state.identity {
         // The node is not a member now, and will get a fresh id.
@@ -174,7 +188,7 @@ fn write_identity(channel: &ChannelId, log: &dyn Wal, identity: Identity) -> Res
 }
 
 /// Returns the parts of the current config that the core needs.
-pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigInForce, StateError> {
+pub(super) fn config_in_force(support: &(impl ChannelState + ?Sized)) -> Result<ConfigInForce, StateError> {
     let kind = support.consensus_type();
     if kind != ETCDRAFT {
         return Err(StateError::OtherType(kind));
@@ -194,12 +208,12 @@ pub(super) fn config_in_force(support: &dyn ConsenterSupport) -> Result<ConfigIn
 /// Reads the ledger's tip for a config with this many consenters. `metadata` is the latest block's Raft metadata, if
 /// any.
 pub(super) fn tip(
-    support: &dyn ConsenterSupport,
+    support: &(impl ChannelState + ?Sized),
     metadata: Option<BlockMetadata>,
     consenters: usize,
 ) -> Result<Tip, StateError> {
     let number = support.height().tip().ok_or(BlockReadError::EmptyLedger)?;
-    let block = read_block(support, number)?;
+    let block = support.read_block(number)?;
     let metadata = match metadata {
         Some(metadata) => metadata,
         None => newest_metadata(support, number, consenters)?,
@@ -224,12 +238,12 @@ pub(super) fn tip_of(
 
 /// Returns the latest Raft metadata in the ledger, or the genesis default if no block has any.
 fn newest_metadata(
-    support: &dyn ConsenterSupport,
+    support: &(impl ChannelState + ?Sized),
     tip: BlockNumber,
     consenters: usize,
 ) -> Result<BlockMetadata, StateError> {
     for number in (1..=tip.0).rev().map(BlockNumber) {
-        let recorded = read_block_metadata(&read_block(support, number)?);
+        let recorded = read_block_metadata(&support.read_block(number)?);
         if let Some(metadata) = recorded.map_err(|error| StateError::InBlock {
             number,
             source: error.into(),

@@ -3,24 +3,19 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use configtx::Severity;
-use configtx::consensus_metadata::RaftMetadata;
 use futures::future::FutureExt;
+use protos::ConsenterId;
 use protos::block::Hash;
-use protos::{BlockNumber, ConsenterId};
 use tokio::time::Instant;
 
 use super::Driver;
-use super::queries::{ChannelQuery, has_several_endpoints};
 use crate::batch_timer::BatchTimer;
 use crate::chain::ChainFailure;
 use crate::lifecycle::DriverExit;
-use crate::member::Member;
 use crate::raft::block_metadata::wrap;
 use crate::raft::core::{Action, Event, Notice};
-use crate::raft::error::StateError;
-use crate::raft::opening::config_in_force;
-use crate::support::{ConsenterSupport, WriteError};
+use crate::raft::responses::{ChannelQuery, config_applied};
+use crate::support::WriteError;
 use crate::transport::{ClusterMessage, MessageKind};
 
 impl Driver {
@@ -108,22 +103,10 @@ impl Driver {
 
     /// Queries the other consenters in the current config and in `before`.
     fn query_channel(&mut self, first: Option<Hash>, before: &Bytes) {
-        let mut others = config_in_force(&*self.io.support).map_or(Vec::new(), |config| config.consenters);
-        let former = RaftMetadata::read(before, Severity::Commit).map_or(Vec::new(), |read| read.consenters);
-        for consenter in former {
-            if !others.contains(&consenter) {
-                others.push(consenter);
-            }
+        match ChannelQuery::new(&*self.io.support, first, before) {
+            Some(question) => self.queries.query_channel(question, self.notices.clone()),
+            None => self.queries.skip_channel_query(),
         }
-        let mut others = Member::from_raft_entries(&others);
-        while let Some(own) = self.io.support.own_place(&others) {
-            others.remove(own);
-        }
-        if first.is_none() && others.is_empty() && !has_several_endpoints(&*self.io.support) {
-            return self.queries.skip_channel_query();
-        }
-        let question = ChannelQuery { others, first };
-        self.queries.query_channel(question, self.notices.clone());
     }
 
     /// Sends a message. If sending fails, raft recovers once the peer is reported as unreachable, and forwarded
@@ -155,16 +138,5 @@ fn report(result: Result<(), WriteError>, written: Event) -> Event {
     match result {
         Ok(()) => written,
         Err(error) => Event::WriteFailed(error),
-    }
-}
-
-fn config_applied(support: &dyn ConsenterSupport, number: BlockNumber) -> Event {
-    match config_in_force(support) {
-        Ok(config) => Event::ConfigApplied { number, config },
-        Err(StateError::OtherType(kind)) => Event::TypeChanged { number, kind },
-        Err(error) => Event::WriteFailed(WriteError {
-            number,
-            reason: format!("the block was written, but a raft chain cannot use its config: {error}"),
-        }),
     }
 }

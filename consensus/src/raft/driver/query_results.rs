@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::queries::{self, QueryResult, newest_config};
+use super::queries::QueryResult;
 use super::{Driver, Event};
 use crate::raft::error::StateError;
+use crate::raft::responses::{candidate_height, caught_up, newest_config};
 use crate::support::WriteError;
 
 impl Driver {
@@ -13,8 +14,7 @@ impl Driver {
             self.pulling_through = None;
         }
         match answer {
-            QueryResult::IsNew => self.step(Event::ChannelIsNew),
-            QueryResult::HasBlocks { is_known } => self.step(Event::ChannelHasBlocks { is_known }),
+            QueryResult::Channel(status) => self.step(status.into()),
             QueryResult::CaughtUp(Ok(())) => match self.core.unseen_from() {
                 Some(first) => self.queries.read_pulled(Arc::clone(&self.io.support), first),
                 None => self.caught_up(),
@@ -40,7 +40,7 @@ impl Driver {
             | QueryResult::CandidateHeight(_, None)
             | QueryResult::Fork(None) => {}
             QueryResult::CandidateHeight(candidate, Some(height)) => {
-                if let Some(event) = queries::candidate_height(&*self.io.support, candidate, height) {
+                if let Some(event) = candidate_height(&*self.io.support, candidate, height) {
                     self.step(event);
                 }
             }
@@ -52,9 +52,8 @@ impl Driver {
     }
 
     fn caught_up(&mut self) {
-        match queries::caught_up(&*self.io.support) {
+        match caught_up(&*self.io.support) {
             Ok(event) => self.step(event),
-            Err(StateError::OtherType(_)) => self.step(Event::CaughtUpToOtherType),
             Err(error) => self.fail(&error),
         }
     }
