@@ -4,10 +4,11 @@
 //! |---|---|
 //! | `cargo suite simulation` | 300 seeds of each protocol, and the checks of the simulation itself |
 //! | `cargo suite simulation bft` | only BFT; likewise `raft` |
-//! | `ORDAIN_SEEDS=a..b ...` | the seeds from a to b, excluding b |
+//! | `ORDAIN_SEEDS=a..b ...` | the seeds from a to b, excluding b, as one test per protocol that prints a summary |
+//! | `ORDAIN_FAIL_FAST=1 ORDAIN_SEEDS=a..b ...` | likewise, but stops at the first failure |
 //! | `ORDAIN_SEED=n ... raft::seed` | one seed, with its trace |
 //!
-//! Each seed is a test. Seeds run in parallel and do not affect each other. A failure prints the violation and the command
+//! Seeds run in parallel and do not affect each other. A failure prints the violation and the command
 //! that reproduces it.
 //!
 //! Two kinds of tests check the simulation itself: a seed must produce the same trace hash twice, and planted bugs must be
@@ -22,11 +23,11 @@
 
 use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use simulation::{Bft, Bug, Protocol, Raft, run};
+use simulation::{Bft, Bug, Protocol, Raft, Report, run};
 
 /// The seeds that run by default. One of them must catch each planted bug.
 const DEFAULT_SEEDS: Range<u64> = 0..300;
@@ -41,8 +42,10 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let mut tests = selection.tests::<Raft>();
-    tests.extend(selection.tests::<Bft>());
+    let cpus = thread::available_parallelism().map_or(1, usize::from);
+    let threads = arguments.test_threads.unwrap_or(cpus).max(1);
+    let mut tests = selection.tests::<Raft>(threads);
+    tests.extend(selection.tests::<Bft>(threads));
     // A panic is reported as a violation with its seed. The default hook would print it without the seed.
     std::panic::set_hook(Box::new(|_| {}));
     libtest_mimic::run(&arguments, tests).exit_code()
@@ -76,42 +79,66 @@ impl Selection {
         Ok(Self::Seeds(from..to))
     }
 
-    fn tests<P: Protocol>(&self) -> Vec<Trial> {
-        let totals = Arc::new(Totals {
-            protocol: P::NAME,
-            events: AtomicU64::new(0),
-            blocks: AtomicUsize::new(0),
-        });
-        let test = |seed| seed_test::<P>(seed, matches!(self, Self::Traced(_)), Arc::clone(&totals));
+    fn tests<P: Protocol>(&self, threads: usize) -> Vec<Trial> {
         match self {
-            Self::Default => self_checks::<P>().chain(DEFAULT_SEEDS.map(test)).collect(),
-            Self::Traced(seed) => vec![test(*seed)],
-            Self::Seeds(seeds) => seeds.clone().map(test).collect(),
+            Self::Default => {
+                let seeds = DEFAULT_SEEDS.map(|seed| seed_test::<P>(seed, false));
+                self_checks::<P>().chain(seeds).collect()
+            }
+            Self::Traced(seed) => vec![seed_test::<P>(*seed, true)],
+            Self::Seeds(seeds) => {
+                let (name, seeds) = (format!("{}::seeds::{seeds:?}", P::NAME), seeds.clone());
+                vec![Trial::test(name, move || check_seeds::<P>(&seeds, threads))]
+            }
         }
     }
 }
 
-/// The sums over all seeds of a protocol, printed when the last seed is done.
-struct Totals {
-    protocol: &'static str,
-    events: AtomicU64,
-    blocks: AtomicUsize,
-}
+/// Set by the first failure of any protocol if `ORDAIN_FAIL_FAST` is set.
+static MUST_STOP: AtomicBool = AtomicBool::new(false);
 
-impl Drop for Totals {
-    fn drop(&mut self) {
-        let (events, blocks) = (self.events.get_mut(), self.blocks.get_mut());
-        if *events > 0 {
-            eprintln!("all seeds of {}: {events} events, {blocks} blocks", self.protocol);
+/// Runs a range of seeds. Prints each failure when it occurs, and a summary at the end.
+fn check_seeds<P: Protocol>(seeds: &Range<u64>, threads: usize) -> Result<(), Failed> {
+    let fails_fast = std::env::var_os("ORDAIN_FAIL_FAST").is_some();
+    let next = AtomicU64::new(seeds.start);
+    let [runs, failures, events, blocks] = [0; 4].map(AtomicU64::new);
+    let work = || {
+        while !MUST_STOP.load(Ordering::Relaxed) {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if !seeds.contains(&seed) {
+                break;
+            }
+            let report = run::<P>(seed, None, false);
+            runs.fetch_add(1, Ordering::Relaxed);
+            events.fetch_add(report.events, Ordering::Relaxed);
+            blocks.fetch_add(report.blocks as u64, Ordering::Relaxed);
+            if let Some(failure) = failure::<P>(seed, &report) {
+                println!("{} seed {seed}: {failure}", P::NAME);
+                failures.fetch_add(1, Ordering::Relaxed);
+                MUST_STOP.fetch_or(fails_fast, Ordering::Relaxed);
+            }
         }
+    };
+    thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(work);
+        }
+    });
+    let [runs, failures, events, blocks] = [runs, failures, events, blocks].map(AtomicU64::into_inner);
+    let summary = format!(
+        "{}: {runs} seeds, {failures} failed, {events} events, {blocks} blocks",
+        P::NAME
+    );
+    if failures > 0 {
+        return Err(summary.into());
     }
+    println!("{summary}");
+    Ok(())
 }
 
-fn seed_test<P: Protocol>(seed: u64, verbose: bool, totals: Arc<Totals>) -> Trial {
+fn seed_test<P: Protocol>(seed: u64, verbose: bool) -> Trial {
     Trial::test(format!("{}::seed::{seed}", P::NAME), move || {
         let report = run::<P>(seed, None, verbose);
-        totals.events.fetch_add(report.events, Ordering::Relaxed);
-        totals.blocks.fetch_add(report.blocks, Ordering::Relaxed);
         if verbose {
             println!(
                 "{:?}, {} ms, hash {:016x}",
@@ -120,11 +147,17 @@ fn seed_test<P: Protocol>(seed: u64, verbose: bool, totals: Arc<Totals>) -> Tria
                 report.hash
             );
         }
-        let command = format!("ORDAIN_SEED={seed} cargo suite simulation {}::seed", P::NAME);
-        report.violation.map_or(Ok(()), |violation| {
-            Err(format!("{violation}\n  repeat: {command}").into())
-        })
+        failure::<P>(seed, &report).map_or(Ok(()), |failure| Err(failure.into()))
     })
+}
+
+/// Returns the violation, if any, with the command that reproduces it.
+fn failure<P: Protocol>(seed: u64, report: &Report) -> Option<String> {
+    let violation = report.violation.as_ref()?;
+    Some(format!(
+        "{violation}\n  repeat: ORDAIN_SEED={seed} cargo suite simulation {}::seed",
+        P::NAME
+    ))
 }
 
 fn self_checks<P: Protocol>() -> impl Iterator<Item = Trial> {

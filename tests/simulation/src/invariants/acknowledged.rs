@@ -28,7 +28,7 @@ pub struct Acknowledged {
     sent: BTreeMap<Bytes, u64>,
     promises: BTreeMap<(Run, TicketId), Promise>,
     /// Whether equal submissions count as one request.
-    shares_places: bool,
+    merges_duplicates: bool,
 }
 
 /// An accepted submission.
@@ -44,7 +44,7 @@ enum State {
     Pending,
     InBlock(BlockNumber),
     /// The node shut down gracefully and saved the submission for its next run.
-    Left,
+    Saved,
     /// The submission was saved, and the run that resumed it reports it as ordered.
     InSomeBlock,
     /// The submission may or may not be in a block.
@@ -69,7 +69,7 @@ impl Acknowledged {
     /// Creates the checker for a BFT channel.
     pub fn of_requests() -> Self {
         Self {
-            shares_places: true,
+            merges_duplicates: true,
             ..Self::default()
         }
     }
@@ -94,7 +94,7 @@ impl Acknowledged {
         let node = run.node;
         let promise = self.promises.get_mut(&(run, ticket)).ok_or_else(|| {
             format!(
-                "acknowledged: node {node} resolves ticket {} that it has not taken in",
+                "acknowledged: node {node} resolves ticket {} that it has not accepted",
                 ticket.0
             )
         })?;
@@ -105,8 +105,11 @@ impl Acknowledged {
                 ticket.0
             ));
         }
-        let wrong = |what: &dyn std::fmt::Display| {
-            Err(format!("acknowledged: node {node}, ticket {}: {what}", ticket.0))
+        let wrong = |problem: &dyn std::fmt::Display| {
+            Err(format!(
+                "acknowledged: node {node}, ticket {}: {problem}",
+                ticket.0
+            ))
         };
         promise.state = match outcome {
             Ok(number) => State::InBlock(*number),
@@ -129,20 +132,20 @@ impl Acknowledged {
     pub fn run_finished(&mut self, run: Run) {
         for number in 0..run.number {
             let earlier = Run { number, ..run };
-            self.change_all(earlier, &State::Left, &State::InSomeBlock);
+            self.change_all(earlier, &State::Saved, &State::InSomeBlock);
         }
         self.change_all(run, &State::Pending, &State::Open);
     }
 
     /// Records a graceful shutdown that saves pending envelopes, both the run's own and those of earlier runs.
     pub fn left(&mut self, run: Run) {
-        self.change_all(run, &State::Pending, &State::Left);
+        self.change_all(run, &State::Pending, &State::Saved);
     }
 
     /// Records that the submissions saved by earlier runs of a node will not be resumed.
     pub fn left_is_lost(&mut self, node: usize) {
         for ((run, _), promise) in &mut self.promises {
-            if run.node == node && promise.state == State::Left {
+            if run.node == node && promise.state == State::Saved {
                 promise.state = State::Open;
             }
         }
@@ -153,7 +156,7 @@ impl Acknowledged {
         let of_run = (run, TicketId(0))..=(run, TicketId(u64::MAX));
         for (_, promise) in self.promises.range_mut(of_run) {
             if promise.state == *from {
-                let may_be_dropped = *to == State::Left && promise.kind == SubmissionKind::Config;
+                let may_be_dropped = *to == State::Saved && promise.kind == SubmissionKind::Config;
                 promise.state = if may_be_dropped { State::Open } else { to.clone() };
             }
         }
@@ -177,31 +180,34 @@ impl Acknowledged {
 
     /// Checks all submissions and outcomes against a complete chain.
     pub fn check<'a>(&self, chain: impl Iterator<Item = &'a Block>) -> Result<(), Violation> {
-        let mut places: BTreeMap<Bytes, BTreeMap<BlockNumber, u64>> = BTreeMap::new();
+        let mut occurrences: BTreeMap<Bytes, BTreeMap<BlockNumber, u64>> = BTreeMap::new();
         for block in chain.skip(1) {
             let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
             for entry in block.data.iter().flat_map(|data| &data.data) {
-                *places
+                *occurrences
                     .entry(identity(entry))
                     .or_default()
                     .entry(number)
                     .or_default() += 1;
             }
         }
-        self.check_places(&places)?;
-        self.check_promises(&places)
+        self.check_occurrences(&occurrences)?;
+        self.check_promises(&occurrences)
     }
 
-    fn check_places(&self, places: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>) -> Result<(), Violation> {
-        for (entry, blocks) in places {
+    fn check_occurrences(
+        &self,
+        occurrences: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>,
+    ) -> Result<(), Violation> {
+        for (entry, blocks) in occurrences {
             let (found, sent) = (
                 blocks.values().sum::<u64>(),
                 self.sent.get(entry).copied().unwrap_or(0),
             );
-            if found > sent && (sent == 0 || !self.shares_places) {
+            if found > sent && (sent == 0 || !self.merges_duplicates) {
                 let name = name(entry);
                 return Err(format!(
-                    "acknowledged: {name} was sent {sent} times and is there {found} times: {blocks:?}"
+                    "acknowledged: {name} was sent {sent} times but ordered {found} times: {blocks:?}"
                 ));
             }
         }
@@ -210,10 +216,13 @@ impl Acknowledged {
 
     /// Each promise of a run needs its own entry in the chain. Promises of different nodes may share an entry, because
     /// an envelope does not identify the node.
-    fn check_promises(&self, places: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>) -> Result<(), Violation> {
+    fn check_promises(
+        &self,
+        occurrences: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>,
+    ) -> Result<(), Violation> {
         let mut taken: BTreeMap<_, u64> = BTreeMap::new();
         for ((run, ticket), promise) in &self.promises {
-            let who = || {
+            let subject = || {
                 format!(
                     "acknowledged: node {}, ticket {}, {}",
                     run.node,
@@ -223,39 +232,47 @@ impl Acknowledged {
             };
             match &promise.state {
                 State::InBlock(number) => {
-                    let there = places
+                    let found = occurrences
                         .get(&promise.identity)
                         .and_then(|blocks| blocks.get(number));
                     let taken = taken.entry((*run, &promise.identity, *number)).or_default();
-                    *taken = if self.shares_places { 1 } else { *taken + 1 };
-                    if *taken > there.copied().unwrap_or(0) {
-                        return Err(format!("{}: told block {number}, and is not there", who()));
+                    *taken = if self.merges_duplicates { 1 } else { *taken + 1 };
+                    if *taken > found.copied().unwrap_or(0) {
+                        return Err(format!(
+                            "{}: acknowledged with block {number}, but missing from that block",
+                            subject()
+                        ));
                     }
                 }
-                State::Pending => return Err(format!("{}: taken in, and in no block", who())),
-                State::Left | State::InSomeBlock | State::Open | State::Dropped => {}
+                State::Pending => return Err(format!("{}: accepted, but in no block", subject())),
+                State::Saved | State::InSomeBlock | State::Open | State::Dropped => {}
             }
         }
-        self.check_left(places)
+        self.check_saved(occurrences)
     }
 
     /// Saved submissions need entries in addition to those that the same node has acknowledged.
-    fn check_left(&self, places: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>) -> Result<(), Violation> {
+    fn check_saved(
+        &self,
+        occurrences: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>,
+    ) -> Result<(), Violation> {
         let mut needed: BTreeMap<_, (u64, bool)> = BTreeMap::new();
         for ((run, _), promise) in &self.promises {
-            let is_left = matches!(promise.state, State::Left | State::InSomeBlock);
-            if is_left || matches!(promise.state, State::InBlock(_)) {
-                let (count, any_left) = needed.entry((run.node, &promise.identity)).or_default();
-                *count = if self.shares_places { 1 } else { *count + 1 };
-                *any_left |= is_left;
+            let is_saved = matches!(promise.state, State::Saved | State::InSomeBlock);
+            if is_saved || matches!(promise.state, State::InBlock(_)) {
+                let (count, any_saved) = needed.entry((run.node, &promise.identity)).or_default();
+                *count = if self.merges_duplicates { 1 } else { *count + 1 };
+                *any_saved |= is_saved;
             }
         }
-        for ((node, identity), (count, _)) in needed.into_iter().filter(|(_, (_, any_left))| *any_left) {
-            let found = places.get(identity).map_or(0, |blocks| blocks.values().sum());
+        for ((node, identity), (count, _)) in needed.into_iter().filter(|(_, (_, any_saved))| *any_saved) {
+            let found = occurrences
+                .get(identity)
+                .map_or(0, |blocks| blocks.values().sum());
             if found < count {
                 let name = name(identity);
                 return Err(format!(
-                    "acknowledged: node {node}, {name}: left by a run that ended in order, and there {found} times of {count}"
+                    "acknowledged: node {node}, {name}: saved at a graceful shutdown, but ordered only {found} of {count} times"
                 ));
             }
         }
@@ -307,55 +324,55 @@ mod tests {
         batches.iter().enumerate().map(block).collect()
     }
 
-    fn told(sent: &[&'static str], outcomes: &[Outcome]) -> Acknowledged {
-        let mut told = Acknowledged::default();
-        for (place, name) in sent.iter().enumerate() {
-            let (ticket, entry) = (TicketId(place as u64 + 1), Bytes::from_static(name.as_bytes()));
-            told.sent(entry.clone());
-            told.accepted(RUN, ticket, SubmissionKind::Normal, entry);
-            if let Some(outcome) = outcomes.get(place) {
-                told.resolved(RUN, ticket, outcome).unwrap();
+    fn checker(sent: &[&'static str], outcomes: &[Outcome]) -> Acknowledged {
+        let mut checker = Acknowledged::default();
+        for (index, name) in sent.iter().enumerate() {
+            let (ticket, entry) = (TicketId(index as u64 + 1), Bytes::from_static(name.as_bytes()));
+            checker.sent(entry.clone());
+            checker.accepted(RUN, ticket, SubmissionKind::Normal, entry);
+            if let Some(outcome) = outcomes.get(index) {
+                checker.resolved(RUN, ticket, outcome).unwrap();
             }
         }
-        told
+        checker
     }
 
     #[test]
     fn every_broken_promise_is_reported() {
         let good = chain(&[&["genesis"], &["a"], &["a", "b"]]);
         let in_block = |number| Ok(BlockNumber(number));
-        let all = told(&["a", "a", "b"], &[in_block(1), in_block(2), in_block(2)]);
+        let all = checker(&["a", "a", "b"], &[in_block(1), in_block(2), in_block(2)]);
         assert_eq!(all.check(good.iter()), Ok(()));
-        for (told, text) in [
+        for (checker, text) in [
             (
-                told(&["a", "a", "b"], &[in_block(1), in_block(1), in_block(2)]),
-                "told block 1, and is not there",
+                checker(&["a", "a", "b"], &[in_block(1), in_block(1), in_block(2)]),
+                "acknowledged with block 1, but missing",
             ),
             (
-                told(&["a", "a", "b"], &[in_block(1), in_block(2)]),
-                "taken in, and in no block",
+                checker(&["a", "a", "b"], &[in_block(1), in_block(2)]),
+                "accepted, but in no block",
             ),
             (
-                told(&["a", "b"], &[in_block(1), in_block(2)]),
-                "sent 1 times and is there 2 times",
+                checker(&["a", "b"], &[in_block(1), in_block(2)]),
+                "sent 1 times but ordered 2 times",
             ),
             (
-                told(&["a", "a"], &[in_block(1), in_block(2)]),
-                "sent 0 times and is there 1 times",
+                checker(&["a", "a"], &[in_block(1), in_block(2)]),
+                "sent 0 times but ordered 1 times",
             ),
         ] {
-            let error = told.check(good.iter()).unwrap_err();
+            let error = checker.check(good.iter()).unwrap_err();
             assert!(error.contains(text), "{error}");
         }
     }
 
     #[test]
     fn crash_allows_pending_submissions_to_be_lost() {
-        let mut told = told(&["a"], &[]);
-        assert_eq!(told.counts().pending, 1);
-        told.run_ended(RUN);
-        assert_eq!(told.counts().pending, 0);
-        assert_eq!(told.check(chain(&[&["genesis"]]).iter()), Ok(()));
+        let mut checker = checker(&["a"], &[]);
+        assert_eq!(checker.counts().pending, 1);
+        checker.run_ended(RUN);
+        assert_eq!(checker.counts().pending, 0);
+        assert_eq!(checker.check(chain(&[&["genesis"]]).iter()), Ok(()));
     }
 
     #[test]
@@ -364,11 +381,16 @@ mod tests {
         let with = chain(&[&["genesis"], &["a"]]);
         let without = chain(&[&["genesis"], &["b"]]);
         let left = || {
-            let mut told = told(&["a", "b"], &[]);
-            told.left(RUN);
-            told
+            let mut checker = checker(&["a", "b"], &[]);
+            checker.left(RUN);
+            checker
         };
-        assert!(left().check(with.iter()).unwrap_err().contains("left by a run"));
+        assert!(
+            left()
+                .check(with.iter())
+                .unwrap_err()
+                .contains("saved at a graceful shutdown")
+        );
         let mut finished = left();
         finished.run_finished(next);
         finished.left_is_lost(RUN.node);
@@ -380,8 +402,8 @@ mod tests {
 
     #[test]
     fn client_envelope_must_not_be_dropped() {
-        let mut told = told(&["a"], &[]);
+        let mut checker = checker(&["a"], &[]);
         let dropped = Err(TicketError::Dropped { reason: "no".into() });
-        assert!(told.resolved(RUN, TicketId(1), &dropped).is_err());
+        assert!(checker.resolved(RUN, TicketId(1), &dropped).is_err());
     }
 }

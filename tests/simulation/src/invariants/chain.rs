@@ -27,9 +27,7 @@ pub fn check<'a>(chain: impl Iterator<Item = &'a Block>) -> Result<(), Violation
                 .sequence;
             let expected = sequence.map_or(0, |sequence| sequence + 1);
             if found != expected {
-                return Err(format!(
-                    "chain: config sequence is {found} where {expected} should be"
-                ));
+                return Err(format!("chain: config sequence is {found}, expected {expected}"));
             }
             sequence = Some(found);
         }

@@ -28,8 +28,11 @@ struct Disk {
     entries: BTreeMap<u64, (BlockNumber, Hash)>,
     /// Height of the blocks in the ledger or covered by a checkpoint.
     height: Height,
-    /// A wiped disk may previously have held any block.
-    was_wiped: bool,
+    /// The blocks that the disk held before it was wiped. Acknowledgements of these blocks may still be counted.
+    wiped_blocks: Vec<(BlockNumber, Hash)>,
+    wiped_height: Height,
+    /// Height of the blocks that the node has ever committed. A wipe does not reset it.
+    committed: Height,
 }
 
 impl DurableFirst {
@@ -69,18 +72,14 @@ impl DurableFirst {
 
     /// Records the state that `node` found on its disk at startup.
     pub fn reopened(&mut self, node: usize, state: &LogState, ledger: Height) {
-        let was_wiped = self.disks[node].was_wiped;
         let checkpoint = state
             .checkpoint
             .as_ref()
             .map(|checkpoint| Height::of_tip(checkpoint.block_number));
-        let mut disk = Disk {
-            height: checkpoint.unwrap_or_default().max(ledger),
-            was_wiped,
-            ..Disk::default()
-        };
+        let disk = &mut self.disks[node];
+        disk.height = checkpoint.unwrap_or_default().max(ledger);
+        disk.entries.clear();
         disk.add(&state.entries, self.block_of);
-        self.disks[node] = disk;
     }
 
     /// Records that the ledger of `node` is synced up to `height`.
@@ -91,7 +90,23 @@ impl DurableFirst {
 
     /// Records that `node` has lost the contents of its disk.
     pub fn wiped(&mut self, node: usize) {
-        self.disks[node].was_wiped = true;
+        let disk = &mut self.disks[node];
+        disk.wiped_blocks.extend(disk.entries.values());
+        disk.wiped_height = disk.wiped_height.max(disk.height);
+    }
+
+    /// Checks that a node that starts to vote has every block that it has ever committed. Otherwise it could help to
+    /// elect a leader that lacks such a block.
+    pub fn becomes_voter(&self, node: usize) -> Result<(), Violation> {
+        let disk = &self.disks[node];
+        let logged = disk.entries.values().map(|(number, _)| Height::of_tip(*number));
+        let (height, committed) = (logged.fold(disk.height, Height::max), disk.committed);
+        if height < committed {
+            return Err(format!(
+                "durable_first: node {node} becomes a voter at height {height}, but had committed up to height {committed}"
+            ));
+        }
+        Ok(())
     }
 
     /// Checks that a block that `node` is about to write to its ledger is on a quorum of disks.
@@ -102,13 +117,15 @@ impl DurableFirst {
         hash: &Hash,
         quorum: usize,
     ) -> Result<(), Violation> {
+        let own = &mut self.disks[node].committed;
+        *own = Height::of_tip(number).max(*own);
         if Height(number.0) < self.committed {
             return Ok(());
         }
         let holders = self.disks.iter().filter(|disk| disk.holds(number, hash)).count();
         if holders < quorum {
             return Err(format!(
-                "durable_first: node {node} writes block {number}, which lies on {holders} disks and should on {quorum}"
+                "durable_first: node {node} writes block {number}, which is on {holders} disks, but {quorum} are required"
             ));
         }
         self.committed = Height::of_tip(number);
@@ -125,8 +142,8 @@ impl Disk {
     }
 
     fn holds(&self, number: BlockNumber, hash: &Hash) -> bool {
-        self.was_wiped
-            || Height(number.0) < self.height
+        self.wiped_blocks.contains(&(number, *hash))
+            || Height(number.0) < self.height.max(self.wiped_height)
             || self.entries.values().any(|held| *held == (number, *hash))
     }
 }
@@ -139,6 +156,18 @@ mod tests {
     use protos::block::next;
 
     use super::*;
+
+    #[test]
+    fn voter_without_its_committed_block_is_reported() {
+        let mut durable = DurableFirst::new(1);
+        durable.ledger_synced(0, Height(2));
+        durable.writes(0, BlockNumber(1), &[0; 32], 1).unwrap();
+        durable.wiped(0);
+        durable.reopened(0, &LogState::default(), Height(1));
+        assert!(durable.becomes_voter(0).unwrap_err().contains("at height 1"));
+        durable.ledger_synced(0, Height(2));
+        durable.becomes_voter(0).unwrap();
+    }
 
     #[test]
     fn block_on_too_few_disks_is_reported() {
@@ -160,7 +189,7 @@ mod tests {
         assert!(
             writes(&mut durable)
                 .unwrap_err()
-                .contains("on 1 disks and should on 2")
+                .contains("on 1 disks, but 2 are required")
         );
         durable.synced(1, &[write]);
         durable.reopened(1, &LogState::default(), Height(1));

@@ -37,9 +37,9 @@ impl NoFork {
             format!("no_fork: node {node} wrote block {number}, but no node wrote its predecessor")
         })?;
         let first = known.nodes[0];
-        let differs = |what| {
+        let differs = |part| {
             Err(format!(
-                "no_fork: block {number} of node {node} differs in its {what} from that of node {first}"
+                "no_fork: block {number} of node {node} differs in its {part} from the block of node {first}"
             ))
         };
         if known.hash != hash {
@@ -100,7 +100,7 @@ mod tests {
         let error = no_fork.written(2, &block("b")).unwrap_err();
         assert_eq!(
             error,
-            "no_fork: block 0 of node 2 differs in its header from that of node 0"
+            "no_fork: block 0 of node 2 differs in its header from the block of node 0"
         );
         let mut forged = block("a");
         forged.data = block("b").data;

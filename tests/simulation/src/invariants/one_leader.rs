@@ -18,7 +18,7 @@ impl OneLeader {
             return Ok(());
         }
         Err(format!(
-            "one_leader: term {term} is led by {known} as node {first} saw it, by {leader} as node {node} does"
+            "one_leader: term {term} has leader {known} on node {first}, but leader {leader} on node {node}"
         ))
     }
 }

@@ -18,7 +18,7 @@ impl SameVoters {
             return Ok(());
         }
         Err(format!(
-            "same_voters: after entry {index} they are {known:?} on node {first}, {voters:?} on node {node}"
+            "same_voters: after entry {index} the voters are {known:?} on node {first}, {voters:?} on node {node}"
         ))
     }
 }

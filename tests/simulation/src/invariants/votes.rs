@@ -18,6 +18,8 @@ use super::Violation;
 pub struct Votes {
     /// The candidate that each member voted for in each term.
     given: BTreeMap<(ConsenterId, u64), ConsenterId>,
+    /// The number of members in the config of each candidate, by term.
+    electorates: BTreeMap<(ConsenterId, u64), usize>,
     losses: BTreeMap<usize, Loss>,
 }
 
@@ -59,14 +61,21 @@ impl Votes {
     ) -> Result<bool, Violation> {
         let message = raftpb::Message::decode(payload).map_err(|error| format!("votes: {error}"))?;
         self.votes_once(id, &message)?;
-        let is_vote = vote_of(id, &message).is_some();
+        let candidate = vote_of(id, &message);
+        if candidate == Some(id) {
+            self.electorates.insert((id, message.term), members);
+        }
+        let is_vote = candidate.is_some();
         let Some(loss) = self.losses.get(&node) else {
             return Ok(is_vote);
         };
         let kind = message.r#type();
+        // The voter's own config may be arbitrarily old, so the candidate's config must be even too.
+        let electorate = candidate.and_then(|candidate| self.electorates.get(&(candidate, message.term)));
+        let is_odd = members % 2 == 1 || electorate.is_some_and(|members| members % 2 == 1);
         let binds = match loss {
             Loss::Known(former) => *former == id && kind != MessageType::PreVoteResp,
-            Loss::Unknown(former) => *former == id && is_vote && members % 2 == 1,
+            Loss::Unknown(former) => *former == id && is_vote && is_odd,
         };
         if binds {
             return Err(format!(

@@ -9,6 +9,8 @@ pub enum Fault<F> {
     /// All nodes crash simultaneously.
     PowerLoss,
     Partition,
+    /// A random node is cut off, and the previously isolated node is reconnected.
+    Isolate,
     /// A process stalls.
     Pause,
     /// A process shuts down gracefully and restarts.
@@ -27,25 +29,29 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    fn inject(&mut self, fault: Fault<P::Fault>) -> SimResult {
+    /// Injects a fault into random nodes.
+    pub(super) fn inject(&mut self, fault: Fault<P::Fault>) -> SimResult {
         let targets = match fault {
-            Fault::Partition => {
-                self.partition();
-                return Ok(());
-            }
+            Fault::Partition | Fault::Isolate => self.running().into_iter().take(1).collect(),
             Fault::PowerLoss => self.running(),
             _ => P::fault_targets(self, fault),
         };
-        for run in targets {
-            match fault {
-                Fault::Crash => self.crash_soon(run.node),
-                Fault::PowerLoss => self.crash(run.node),
-                Fault::Pause => self.pause(run.node),
-                Fault::Halt => self.halt(run)?,
-                Fault::SlowDisk => self.slow_down_disk(run.node),
-                Fault::Protocol(fault) => P::inject(self, run, fault)?,
-                Fault::Partition => unreachable!("a partition has no target"),
-            }
+        targets
+            .into_iter()
+            .try_for_each(|run| self.inject_into(run, fault))
+    }
+
+    /// Network faults pick their own nodes.
+    pub(super) fn inject_into(&mut self, run: Run, fault: Fault<P::Fault>) -> SimResult {
+        match fault {
+            Fault::Crash => self.crash_soon(run.node),
+            Fault::PowerLoss => self.crash(run.node),
+            Fault::Partition => self.partition(),
+            Fault::Isolate => self.isolate(),
+            Fault::Pause => self.pause(run.node),
+            Fault::Halt => self.halt(run)?,
+            Fault::SlowDisk => self.slow_down_disk(run.node),
+            Fault::Protocol(fault) => P::inject(self, run, fault)?,
         }
         Ok(())
     }
@@ -143,16 +149,36 @@ impl<P: Protocol> World<P> {
     fn partition(&mut self) {
         let side: Vec<_> = (0..P::NODES).map(|_| self.rng.chance(400)).collect();
         let is_one_way = self.rng.chance(300);
-        let (partition, links) = self
-            .network
-            .cut(|from, to| side[from] != side[to] && (!is_one_way || side[from]));
+        self.cut_temporarily(|from, to| side[from] != side[to] && (!is_one_way || side[from]));
+    }
+
+    fn isolate(&mut self) {
+        if let Some(previous) = self.isolation.take() {
+            self.end_partition(previous);
+        }
+        let members: Vec<_> = (0..P::NODES)
+            .filter(|node| self.member_of(*node).is_some())
+            .collect();
+        if let Some(node) = self.rng.try_pick(&members) {
+            self.isolation = Some(self.cut_temporarily(|from, to| from == node || to == node));
+        }
+    }
+
+    /// Cuts the selected links for a random time. Returns the partition's number.
+    fn cut_temporarily(&mut self, cuts: impl FnMut(usize, usize) -> bool) -> u64 {
+        let (partition, links) = self.network.cut(cuts);
         self.report_links(links, LinkEvent::Cut);
         let duration = self.rng.millis(100, 6_000);
         self.schedule(duration, move |world| {
-            let links = world.network.restore(partition);
-            world.report_links(links, LinkEvent::Restored);
+            world.end_partition(partition);
             Ok(())
         });
+        partition
+    }
+
+    fn end_partition(&mut self, partition: u64) {
+        let links = self.network.restore(partition);
+        self.report_links(links, LinkEvent::Restored);
     }
 
     fn report_links(&mut self, links: Vec<(usize, usize)>, event: LinkEvent) {

@@ -109,6 +109,13 @@ impl SimLog {
         remove_durably(&*folder, LOG)
     }
 
+    /// Deletes the log and the identity record.
+    pub fn remove(root: &Arc<dyn Directory>) -> io::Result<()> {
+        let folder = root.folder(FOLDER)?;
+        remove_durably(&*folder, IDENTITY)?;
+        remove_durably(&*folder, LOG)
+    }
+
     /// Reduces the log to the records that a node retains when its entries are corrupt.
     pub fn make_unreadable(root: &Arc<dyn Directory>) -> io::Result<()> {
         let (_, state) = Self::open(root, None)?;
@@ -119,12 +126,13 @@ impl SimLog {
     }
 
     /// Truncates the log before entry `index`. A block of the ledger refers to that entry, so the node must detect the
-    /// loss. Returns false, and changes nothing, if no suitable position exists.
+    /// loss. Returns false, and changes nothing, if no such position exists under the current id.
     pub fn truncate_before(root: &Arc<dyn Directory>, index: u64) -> io::Result<bool> {
         let file = root.folder(FOLDER)?.open(LOG)?;
+        let id = replay(&*file, |_, _| ())?.0.identity.map(|own| own.id);
         let mut offset = None;
         replay(&*file, |state, end| {
-            if is_complete_before(state, index) {
+            if state.identity.as_ref().map(|own| own.id) == id && is_complete_before(state, index) {
                 offset = Some(end);
             }
         })?;

@@ -15,7 +15,7 @@
 //! | `rng`, `clock`, `options` | random numbers, simulated time, the parameters that a seed draws |
 //! | `driver` | steps a core, writes its log, and sends its messages |
 //! | `network`, `log`, `atomic_file` | links and disks |
-//! | `faults`, `workload` | the fault schedule and the clients |
+//! | `faults`, `triggers`, `workload` | faults at random times and after protocol events; the clients |
 //! | [`material`] | keys, certificates and envelopes that all seeds share |
 //! | [`trace`] | the hash of a simulation, and its readable lines |
 
@@ -33,6 +33,7 @@ mod quorum;
 mod rng;
 mod runner;
 pub mod trace;
+mod triggers;
 mod workload;
 mod world;
 
@@ -50,6 +51,7 @@ pub use options::Options;
 pub use protocol::{Input, Protocol};
 pub use rng::Rng;
 pub use runner::{Report, run};
+pub use triggers::{Trigger, Triggers};
 pub use workload::RESERVED_ENVELOPES;
 pub use world::{Invariants, World};
 

@@ -46,6 +46,8 @@ struct Link {
     /// The number of the current submit stream.
     stream: u64,
     is_open: bool,
+    /// Increases whenever all messages in flight are dropped.
+    epoch: u64,
     /// The arrival time of the last message of each kind.
     last_arrival: [Micros; 3],
 }
@@ -56,6 +58,7 @@ pub struct Stream {
     pub from: usize,
     pub to: usize,
     number: u64,
+    epoch: u64,
 }
 
 /// A change or failure of a link, to which the protocol's transport reacts.
@@ -87,6 +90,7 @@ impl Network {
             cut_by: None,
             stream: 0,
             is_open: false,
+            epoch: 0,
             last_arrival: [Micros(0); 3],
         };
         Self {
@@ -145,13 +149,29 @@ impl Network {
     /// Whether a message in flight on `stream` still arrives.
     pub(super) fn carries(&self, stream: Stream, kind: MessageKind) -> bool {
         let link = &self.links[stream.from * self.nodes + stream.to];
-        link.cut_by.is_none() && (kind != MessageKind::Submit || link.stream == stream.number)
+        link.cut_by.is_none()
+            && link.epoch == stream.epoch
+            && (kind != MessageKind::Submit || link.stream == stream.number)
     }
 
     /// Returns the current submit stream.
     pub fn stream(&self, from: usize, to: usize) -> Stream {
-        let number = self.links[from * self.nodes + to].stream;
-        Stream { from, to, number }
+        let Link {
+            stream: number,
+            epoch,
+            ..
+        } = self.links[from * self.nodes + to];
+        Stream {
+            from,
+            to,
+            number,
+            epoch,
+        }
+    }
+
+    /// Drops the messages in flight from a node that has crashed.
+    pub(super) fn drop_messages_from(&mut self, node: usize) {
+        (0..self.nodes).for_each(|to| self.link(node, to).epoch += 1);
     }
 
     /// Breaks the current submit stream. Returns its successor, which is not open yet.
@@ -168,6 +188,11 @@ impl Network {
         let opens = link.stream == stream.number && !link.is_open && link.cut_by.is_none();
         link.is_open |= opens;
         opens
+    }
+
+    /// Whether a stream has not been replaced yet.
+    pub fn is_current(&self, stream: Stream) -> bool {
+        self.stream(stream.from, stream.to).number == stream.number
     }
 
     /// Whether both directions work.

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use super::clock::Timeline;
 use super::network::Network;
 use super::trace::Trace;
-use super::{Member, Micros, Node, Options, Process, Protocol, Rng, Run, SimResult};
+use super::{Member, Micros, Node, Options, Process, Protocol, Rng, Run, SimResult, Triggers};
 use crate::Bug;
 use crate::invariants::acknowledged::Acknowledged;
 use crate::invariants::durable_first::DurableFirst;
@@ -20,6 +20,9 @@ pub struct Invariants {
 
 pub struct World<P: Protocol> {
     pub options: Options<P::Fault>,
+    pub triggers: Triggers<P::Fault>,
+    /// The partition of the latest [`Fault::Isolate`](super::Fault::Isolate).
+    pub(super) isolation: Option<u64>,
     pub bug: Option<Bug>,
     pub rng: Rng,
     pub now: Micros,
@@ -32,7 +35,7 @@ pub struct World<P: Protocol> {
     pub in_fault_phase: bool,
     /// The healthy nodes during the quorum phase. Empty in all other phases.
     pub quorum: Vec<usize>,
-    /// The node that has lost durable data. At most one node loses data in a simulation.
+    /// The node that most recently lost durable data.
     pub wiped: Option<usize>,
     /// How many distinct envelopes clients have used.
     pub envelopes: usize,
@@ -69,6 +72,8 @@ impl<P: Protocol> World<P> {
         let mut world = Self {
             network: Network::new(P::NODES, options.links),
             options,
+            triggers: Triggers::default(),
+            isolation: None,
             bug: None,
             rng,
             now: Micros(0),

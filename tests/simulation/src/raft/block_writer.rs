@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use consensus::ConsenterMetadata;
 use consensus::raft::core::Event;
+use consensus::raft::responses::config_applied;
 use orderer::multichannel::seal;
 use orderer::processor::Rules;
 use prost::Message as _;
@@ -13,9 +14,8 @@ use protos::wire::common::{Block, Metadata};
 use protos::{BlockNumber, Height};
 
 use super::Raft;
-use super::config::core_config;
 use crate::kernel::material::nonce_of;
-use crate::kernel::{Material, Process, Run, SimResult, World, block_number, violation};
+use crate::kernel::{Material, Process, Run, SimResult, Trigger, World, block_number, violation};
 
 pub(super) struct QueuedBlock {
     block: Block,
@@ -124,28 +124,22 @@ impl World<Raft> {
         for AppendedBlock { block, rules } in self.sync_blocks(run)? {
             self.record_durable_block(run, &block)?;
             let number = block_number(&block);
-            let event = match rules {
-                None => Event::Written { number },
-                Some(rules) => self.apply_config(run, number, rules)?,
+            let Some(process) = self.process(run) else {
+                continue;
+            };
+            let event = if let Some(rules) = rules {
+                process.state.checks.set_rules(rules);
+                self.trigger(run, Trigger::Reconfiguration);
+                config_applied(self.state(run), number)
+            } else {
+                if self.member(run).is_some_and(|member| member.core.leads()) {
+                    self.trigger(run, Trigger::Commit);
+                }
+                Event::Written { number }
             };
             self.step(run, event)?;
         }
         self.resume_block_writer(run)
-    }
-
-    /// Applies a config, and returns the event that notifies the core.
-    fn apply_config(&mut self, run: Run, number: BlockNumber, rules: Arc<Rules>) -> SimResult<Event> {
-        let event = match core_config(&rules, self.certificate(run.node))? {
-            Some(config) => Event::ConfigApplied { number, config },
-            None => Event::TypeChanged {
-                number,
-                kind: rules.bundle().orderer().consensus_type.kind.clone(),
-            },
-        };
-        if let Some(process) = self.process(run) {
-            process.state.checks.set_rules(rules);
-        }
-        Ok(event)
     }
 
     /// Makes all outstanding blocks durable without notifying the core. The node may crash in the process.

@@ -1,13 +1,17 @@
 //! Followers and lagging members pull blocks from other nodes.
 
-use configtx::block_verify::verify_block;
+use std::sync::Arc;
+
+use configtx::chain_verify::ChainVerifier;
 use consensus::raft::core::Event;
+use consensus::raft::responses::caught_up;
+use orderer::cluster::catchup::verifier::Verifier;
 use prost::Message as _;
-use protos::block::is_config_block;
+use protos::block::header_hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
 
-use super::config::{core_config, is_raft};
+use super::config::is_raft;
 use super::{NODES, Raft};
 use crate::kernel::{Material, Micros, Run, SimResult, World, violation};
 
@@ -81,18 +85,25 @@ impl World<Raft> {
             .as_mut()
             .ok_or("the node is down")?
             .state;
-        if let Err(error) = verify_block(&state.tip, block, state.checks.rules().bundle()) {
-            self.log(run.node, || format!("refuses a pulled block: {error}"));
+        let tip = (BlockNumber(state.tip.number), header_hash(&state.tip));
+        let chain = ChainVerifier::after(tip, state.last_config, Arc::clone(state.checks.rules().bundle()));
+        let received = SealedBlock::from_bytes(block.encode_to_vec().into()).map_err(violation)?;
+        let mut verdict = Verifier::new(chain, None).run(vec![received]);
+        let Some(verified) = verdict.good.pop() else {
+            self.log(run.node, || {
+                format!("refuses a pulled block: {:?}", verdict.fault)
+            });
             return Ok(false);
-        }
-        let sealed = SealedBlock::from_bytes(block.encode_to_vec().into()).map_err(violation)?;
+        };
+        let sealed = verified.block;
         if state.store.append(&sealed).is_err() || state.store.sync().is_err() {
             return self.disk_failed(run).map(|()| false);
         }
         state.advance(block);
-        if is_config_block(block) {
-            let rules = self.protocol.configs.after(state.checks.rules(), block)?;
-            state.checks.set_rules(rules);
+        if let Some(bundle) = verified.config {
+            state
+                .checks
+                .set_rules(self.protocol.configs.adopt(block, bundle)?);
             state.last_config = sealed.number();
         }
         self.log(run.node, || format!("pulled block {}", sealed.number()));
@@ -114,12 +125,9 @@ impl World<Raft> {
                 return Ok(());
             }
         }
-        let certificate = self.certificate(run.node);
-        let config = core_config(self.state(run).checks.rules(), certificate)?;
-        match (self.state(run).chain_tip(), config) {
-            (Ok(tip), Some(config)) => self.step(run, Event::CaughtUp { tip, config }),
-            (Ok(_), None) => self.step(run, Event::CaughtUpToOtherType),
-            (Err(_), _) => self.disk_failed(run),
+        match caught_up(self.state(run)) {
+            Ok(event) => self.step(run, event),
+            Err(_) => self.disk_failed(run),
         }
     }
 }

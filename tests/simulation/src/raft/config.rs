@@ -19,6 +19,9 @@ use protos::{ConfigSeq, Envelope};
 use crate::kernel::material::nonce_of;
 use crate::kernel::{Material, violation};
 
+/// The node at the only client endpoint in the config.
+pub(super) const ENDPOINT_NODE: usize = 0;
+
 /// Validated configs by block hash. Validation depends only on the block and the previous config, so each config is
 /// validated once per simulation.
 #[derive(Default)]
@@ -27,14 +30,23 @@ pub struct Configs(BTreeMap<Hash, Arc<Rules>>);
 impl Configs {
     /// Returns the rules of a genesis block.
     pub fn first(&mut self, genesis: &Block) -> Result<Arc<Rules>, String> {
-        self.get_or_read(genesis, || Bundle::from_block(genesis).map_err(violation))
+        self.get_or_read(genesis, || {
+            Bundle::from_block(genesis).map(Arc::new).map_err(violation)
+        })
     }
 
     /// Validates a config block against `current` and returns its rules.
     pub fn after(&mut self, current: &Rules, block: &Block) -> Result<Arc<Rules>, String> {
         self.get_or_read(block, || {
-            validator::validate(current.bundle(), block).map_err(violation)
+            validator::validate(current.bundle(), block)
+                .map(Arc::new)
+                .map_err(violation)
         })
+    }
+
+    /// Returns the rules of a config block that the caller has validated as `bundle`.
+    pub(super) fn adopt(&mut self, block: &Block, bundle: Arc<Bundle>) -> Result<Arc<Rules>, String> {
+        self.get_or_read(block, || Ok(bundle))
     }
 
     /// Returns the rules of a config block that was validated earlier.
@@ -45,12 +57,12 @@ impl Configs {
     fn get_or_read(
         &mut self,
         block: &Block,
-        read: impl FnOnce() -> Result<Bundle, String>,
+        read: impl FnOnce() -> Result<Arc<Bundle>, String>,
     ) -> Result<Arc<Rules>, String> {
         if let Some(known) = self.get(block) {
             return Ok(known);
         }
-        let rules = Rules::new(Arc::new(read()?), false).map_err(violation)?;
+        let rules = Rules::new(read()?, false).map_err(violation)?;
         let rules = Arc::new(rules);
         self.0.insert(hash(block), Arc::clone(&rules));
         Ok(rules)

@@ -1,14 +1,14 @@
 //! Steps the Raft core and executes its actions.
 
+use bytes::Bytes;
 use consensus::Ended;
 use consensus::raft::core::{Action, Event, Notice};
 use consensus::wal::LogWrite;
 
 use super::Raft;
-use super::config::nodes_in_metadata;
 use super::queries::QUERY_LATENCY;
 use crate::Bug;
-use crate::kernel::{Input, Material, Micros, Process, Run, SimResult, World};
+use crate::kernel::{Input, Material, Micros, Process, Run, SimResult, Trigger, World};
 
 impl From<Input> for Event {
     fn from(input: Input) -> Self {
@@ -37,7 +37,8 @@ impl World<Raft> {
         let status = member.core.status();
         self.trace.record((status.term, status.leader.map(|id| id.0)));
         // A single member leads before its term is durable. A crash may lose that term, which no other node has seen.
-        if let Some(leader) = status.leader.filter(|_| status.members.len() != 1) {
+        let is_binding = status.members.len() != 1 || status.term <= self.nodes[run.node].state.term;
+        if let Some(leader) = status.leader.filter(|_| is_binding) {
             self.protocol.one_leader.seen(run.node, status.term, leader)?;
         }
         self.anticipate_end(run, &actions);
@@ -70,17 +71,8 @@ impl World<Raft> {
                 self.with_member(run, |member| member.state.catch_up = Some(through));
                 self.schedule_for(run, Micros::millis(1), Self::pull);
             }
-            Action::CheckIfNew => {
-                self.with_member(run, |member| member.state.is_checking_if_new = true);
-                self.schedule_for(run, QUERY_LATENCY, Self::check_if_new);
-            }
-            Action::CheckIfRemoved { first, members } => {
-                let former = nodes_in_metadata(&members)?;
-                self.with_member(run, |member| member.state.former_members = Some(former));
-                self.schedule_for(run, QUERY_LATENCY, move |world, run| {
-                    world.check_if_removed(run, first)
-                });
-            }
+            Action::CheckIfNew => self.query_channel(run, None, &Bytes::new()),
+            Action::CheckIfRemoved { first, members } => self.query_channel(run, Some(first), &members),
             Action::FetchNewestConfig => self.schedule_for(run, QUERY_LATENCY, Self::fetch_newest_config),
             Action::FetchCandidateHeight { candidate, member } => {
                 let node = Material::get()
@@ -93,6 +85,15 @@ impl World<Raft> {
             Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
             Action::DisarmBatchTimer => self.with_member(run, |member| member.batch_timer = None),
             Action::Resolve { tickets, outcome } => self.resolve(run, tickets, &outcome)?,
+            Action::Notice(Notice::LeaderChanged { to, .. })
+                if to == self.member(run).map(|member| member.id) =>
+            {
+                self.trigger(run, Trigger::Election);
+            }
+            Action::Notice(Notice::VotesFrom { from: 0 }) => {
+                self.invariants.durable.becomes_voter(run.node)?;
+                self.trigger(run, Trigger::Recovery);
+            }
             // The invariant `no_fork` detects forks.
             Action::FindFork { .. } | Action::Notice(_) => {}
             Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),

@@ -1,20 +1,19 @@
 //! Starting a node, and switching between consenter and follower.
 
-use std::io;
 use std::time::Duration;
 
 use consensus::Ended;
 use consensus::raft::core::{OpenError, RaftCore, Start};
-use consensus::wal::{LogState, LogWrite};
+use consensus::raft::opening::{self, StartSettings};
 use protos::{BlockNumber, ConsenterId};
 
 use super::catch_up::PULL_INTERVAL;
-use super::config::{consenters, core_config, lists};
-use super::faults::Wipe;
+use super::config::{consenters, is_raft, lists};
 use super::node::ProcessState;
+use super::wal::NodeWal;
 use super::{Raft, TICK_MILLIS};
 use crate::Bug;
-use crate::kernel::{Material, Member, Process, Run, SimLog, SimResult, World, has_pending};
+use crate::kernel::{Material, Member, Process, Run, SimResult, World, has_pending, violation};
 
 const TICK: Duration = Duration::from_millis(TICK_MILLIS);
 /// How long a halting node waits for the others. The short timeout leaves more envelopes for the next run.
@@ -23,14 +22,12 @@ const EVICTION_SUSPICION: Duration = Duration::from_secs(4);
 
 impl World<Raft> {
     pub(super) fn start_process(&mut self, node: usize) -> SimResult {
-        let has_lost_log = self.protocol.lost_logs.contains_key(&node);
-        if !has_lost_log {
+        if !self.protocol.lost_logs.contains_key(&node) {
             self.nodes[node].state.stale_id = None; // the stale id was kept only in memory
         }
-        // The previous release cannot detect a restored disk, but respects a loss that is already recorded.
-        let may_downgrade = self.nodes[node].disk_generation == 0 || has_lost_log;
-        self.nodes[node].state.is_previous_release =
-            self.in_fault_phase && self.rng.chance(self.protocol.options.previous_release) && may_downgrade;
+        self.nodes[node].state.is_previous_release = self.in_fault_phase
+            && self.rng.chance(self.protocol.options.previous_release)
+            && self.may_run_previous_release(node);
         let mut opened = self.open_process(node);
         if opened.is_err() && self.nodes[node].disk.has_stopped() {
             self.nodes[node].disk.crash();
@@ -56,7 +53,13 @@ impl World<Raft> {
     fn open_process(&mut self, node: usize) -> SimResult<Process<Raft>> {
         let run = self.next_run(node);
         let Raft { genesis, configs, .. } = &self.protocol;
-        let state = ProcessState::open(&self.nodes[node].disk, run, genesis, configs)?;
+        let state = ProcessState::open(
+            &self.nodes[node].disk,
+            run,
+            self.certificate(node),
+            genesis,
+            configs,
+        )?;
         Ok(Process::new(run, state))
     }
 
@@ -66,52 +69,35 @@ impl World<Raft> {
         if self.height(node) < self.nodes[node].state.join_height {
             return Ok(());
         }
-        let (stale_id, certificate) = (self.nodes[node].state.stale_id, self.certificate(node));
+        let (stale_id, height) = (self.nodes[node].state.stale_id, self.height(node));
         let state = self.state(run);
-        let Some(config) = core_config(state.checks.rules(), certificate)? else {
-            return Ok(()); // the channel has another consensus type
-        };
-        let listed_id = state.id_of(&config.consenters, certificate);
-        let Some(id) = listed_id.filter(|id| Some(*id) != stale_id) else {
+        if state.role_checked_at.replace(height) == Some(height) || !is_raft(state.checks.rules()) {
+            return Ok(());
+        }
+        let listed_id = state.own_id(&consenters(state.checks.rules())?);
+        if listed_id.is_none() || listed_id == stale_id {
             self.nodes[node].state.stale_id = listed_id;
             self.invariants.acknowledged.left_is_lost(node);
             return self.record_following(run);
-        };
-        let (Ok(tip), origin) = (state.chain_tip(), state.origin()) else {
-            return self.disk_failed(run);
-        };
+        }
         // The next start finds the join block in the ledger.
         self.nodes[node].state.joins_late = false;
-        let Ok((log, stored)) = self.open_log(node) else {
-            return self.disk_failed(run);
+        let opened = self
+            .load_start(run)
+            .and_then(|start| Ok((start, self.wal(node).open().map_err(violation)?.0)));
+        let (start, log) = match opened {
+            Err(_) if self.nodes[node].disk.has_stopped() => return self.disk_failed(run),
+            opened => opened.map_err(|error| format!("node {node} cannot load its chain: {error}"))?,
         };
-        self.invariants.durable.reopened(node, &stored, tip.height());
+        let (id, stored) = (start.id, &start.log);
+        self.invariants.durable.reopened(node, stored, start.tip.height());
         let voters = match stored.members.voters.len() {
-            0 => config.consenters.len(),
+            0 => start.config.consenters.len(),
             voters => voters,
         };
-        let origin = stored.retired.as_ref().map(|_| origin).transpose()?;
-        if origin.is_some() || stored.identity.as_ref().is_none_or(|own| own.id != id) {
+        if start.origin.is_some() || stored.identity.as_ref().is_none_or(|own| own.id != id) {
             self.invariants.acknowledged.left_is_lost(node);
         }
-        let (seed, incarnation) = (self.rng.next_u64(), self.rng.next_u64());
-        let start = Start {
-            channel: Material::get().channel.clone(),
-            id,
-            tick: TICK,
-            eviction_suspicion: EVICTION_SUSPICION,
-            halt_time: self.rng.pick(&HALT_TIMEOUTS),
-            seed,
-            incarnation: if self.has_bug(Bug::ConstantIncarnation) {
-                1
-            } else {
-                incarnation
-            },
-            tip,
-            config,
-            origin,
-            log: stored,
-        };
         self.log(node, || format!("becomes consenter {id}"));
         let (core, actions) = match RaftCore::open(start) {
             Ok(opened) => opened,
@@ -129,41 +115,41 @@ impl World<Raft> {
         self.execute_all(run, actions)
     }
 
-    fn open_log(&self, node: usize) -> io::Result<(SimLog, LogState)> {
+    /// Runs the production startup code on the node's ledger and log.
+    fn load_start(&mut self, run: Run) -> SimResult<Start> {
+        let (seed, incarnation) = (self.rng.next_u64(), self.rng.next_u64());
+        let settings = StartSettings {
+            tick_override: None,
+            eviction_suspicion: EVICTION_SUSPICION,
+            seed,
+            incarnation: if self.has_bug(Bug::ConstantIncarnation) {
+                1
+            } else {
+                incarnation
+            },
+        };
+        let (wal, halt_time) = (self.wal(run.node), self.rng.pick(&HALT_TIMEOUTS));
+        let state = self.state(run);
+        let start = opening::open(state, &state.consenter_metadata()?, &wal, settings).map_err(violation)?;
+        Ok(Start { halt_time, ..start })
+    }
+
+    pub(super) fn wal(&self, node: usize) -> NodeWal {
         let node = &self.nodes[node];
         let generation = if self.has_bug(Bug::RestoredDiskVotes) {
             0
         } else {
             node.disk_generation
         };
-        SimLog::open(
-            &node.disk.root(),
-            (!node.state.is_previous_release).then_some(generation),
-        )
-    }
-
-    /// Durably appends the write that `change` derives from the log of a node without a core.
-    pub(super) fn amend_log(
-        &self,
-        node: usize,
-        change: impl FnOnce(LogState) -> Option<LogWrite>,
-    ) -> io::Result<()> {
-        let (mut log, stored) = self.open_log(node)?;
-        if let Some(write) = change(stored) {
-            log.append(&write)?;
+        NodeWal {
+            root: node.disk.root(),
+            generation: (!node.state.is_previous_release).then_some(generation),
         }
-        log.sync()
     }
 
     /// Records in the log that the ledger will advance beyond the log, as a follower does before it pulls blocks.
     fn record_following(&mut self, run: Run) -> SimResult {
-        let recorded = self.amend_log(run.node, |stored| {
-            Some(LogWrite {
-                identity: Some(stored.identity?.followed()?),
-                ..LogWrite::default()
-            })
-        });
-        recorded.or_else(|_| self.disk_failed(run))
+        opening::note_pulls(&Material::get().channel, &self.wal(run.node)).or_else(|_| self.disk_failed(run))
     }
 
     /// After a rotation, an operator eventually installs the new certificate and restarts the node.
@@ -219,9 +205,8 @@ impl World<Raft> {
     /// If the node's own config still lists it as `id`, the node remains a follower until a config assigns it another
     /// id.
     fn become_follower(&mut self, run: Run, id: ConsenterId) -> SimResult {
-        let certificate = self.certificate(run.node);
         let state = self.state(run);
-        let listed_id = state.id_of(&consenters(state.checks.rules())?, certificate);
+        let listed_id = state.own_id(&consenters(state.checks.rules())?);
         self.nodes[run.node].state.stale_id = listed_id.filter(|listed| *listed == id);
         self.drop_core(run);
         self.record_following(run)
@@ -229,6 +214,7 @@ impl World<Raft> {
 
     fn drop_core(&mut self, run: Run) {
         self.set_member(run, None);
+        self.state(run).role_checked_at = None;
         self.invariants.acknowledged.run_ended(run);
         self.reconnect_all(run.node);
         self.schedule_for(run, PULL_INTERVAL, Self::pull);
@@ -236,11 +222,10 @@ impl World<Raft> {
 
     /// Notifies the operator of a lost log. A false alarm is a violation.
     fn report_lost_log(&mut self, node: usize, id: ConsenterId, reason: &str) -> SimResult {
-        let lost_only_blocks =
-            self.protocol.options.wipe == Some(Wipe::LedgerTail) && self.nodes[node].disk_generation == 0;
-        if self.wiped != Some(node) || lost_only_blocks {
+        if self.nodes[node].state.lost_id < Some(id) {
             return Err(format!("node {node} reports its intact log as lost: {reason}"));
         }
+        self.nodes[node].state.has_lost_log = true;
         self.protocol.lost_logs.insert(node, id);
         self.protocol.votes.lost_log(node, id);
         Ok(())

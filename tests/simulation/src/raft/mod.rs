@@ -1,19 +1,20 @@
 //! Raft under the simulation kernel.
 //!
-//! The core, block cutter, ledger, config validation, block signing and block verification are production code. The
-//! driver of `consensus` and the catch-up of `orderer` are simulated.
+//! The core, block cutter, ledger, startup, evaluation of queries, config validation, block signing and the catch-up
+//! verifier are production code. The event loop, transport, log file and choice of block sources are simulated.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `options`, [`config`] | the parameters that a seed draws; the channel config |
-//! | `node`, `lifecycle` | a node's state; starting, joining and leaving |
+//! | `node`, `wal`, `lifecycle` | a node's state and log; starting, joining and leaving |
 //! | `driver`, `block_writer`, `transport` | executing the core's actions |
 //! | `queries`, `catch_up` | requests between nodes outside Raft |
-//! | `faults` | data loss, and the conditions under which a channel survives it |
+//! | `faults`, `assumptions` | data loss; the only restrictions on faults |
 //! | `operator` | config updates and multi-step operations |
-//! | `scenarios` | liveness scenarios and final checks after healing |
+//! | `scenarios` | the healthy quorum; liveness scenarios and final checks after healing |
 //! | `format` | trace lines |
 
+mod assumptions;
 mod block_writer;
 mod catch_up;
 pub mod config;
@@ -27,6 +28,7 @@ mod options;
 mod queries;
 mod scenarios;
 mod transport;
+mod wal;
 
 use std::collections::BTreeMap;
 
@@ -36,11 +38,9 @@ use consensus::ticket::TicketId;
 use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, Submission};
 use protos::wire::common::Block;
-use protos::wire::etcdraft::Consenter;
-use protos::{ConfigSeq, ConsenterId, Height};
+use protos::{ConfigSeq, ConsenterId};
 
 use super::Bug;
-use super::kernel::material::IDENTITIES;
 use super::kernel::{
     Fault, Invariants, LinkEvent, Material, Micros, Node, Protocol, Rng, Run, SimResult, World,
 };
@@ -53,23 +53,22 @@ use crate::invariants::votes::Votes;
 use config::Configs;
 use faults::DataLoss;
 use node::{MemberState, NodeState, ProcessState};
-use operator::Change;
+use operator::Request;
 use options::RaftOptions;
 
-const NODES: usize = IDENTITIES;
+const NODES: usize = 5;
 const TICK_MILLIS: u64 = 100;
 
 pub struct Raft {
     options: RaftOptions,
     configs: Configs,
     genesis: Block,
+    /// The consenters of the genesis block.
+    founders: Vec<usize>,
     /// Nodes that have lost their log, each with the id that it used. An operator must remove these nodes and add them
     /// again.
     lost_logs: BTreeMap<usize, ConsenterId>,
-    /// Requested config changes, each with the consenters that it was computed from.
-    requested: Vec<(Vec<Consenter>, Change)>,
-    /// The node from which the channel was last removed, and its height at that time.
-    removed: Option<(usize, Height)>,
+    requested: Vec<Request>,
     one_leader: OneLeader,
     same_voters: SameVoters,
     votes: Votes,
@@ -100,7 +99,7 @@ impl Protocol for Raft {
     type Member = MemberState;
 
     fn world(mut rng: Rng) -> World<Self> {
-        let (common, options) = options::draw(&mut rng);
+        let (common, triggers, options) = options::draw(&mut rng);
         let order = rng.permutation(NODES);
         let nodes = Node::all(&mut rng, &common, NodeState::default);
         let genesis = options.channel.genesis(&order[..common.members]);
@@ -115,14 +114,15 @@ impl Protocol for Raft {
             options,
             configs,
             genesis,
+            founders: order[..common.members].to_vec(),
             lost_logs: BTreeMap::new(),
             requested: Vec::new(),
-            removed: None,
             one_leader: OneLeader::default(),
             same_voters: SameVoters::default(),
             votes: Votes::default(),
         };
         let mut world = World::new(rng, common, &order, nodes, invariants, raft);
+        world.triggers = triggers;
         if let Some(mean) = world.protocol.options.operations {
             world.repeat(Micros::secs(1), mean, World::<Self>::begin_operation);
         }
@@ -130,7 +130,7 @@ impl Protocol for Raft {
     }
 
     fn describe(world: &World<Self>) -> String {
-        format!("{:#?}", world.protocol.options)
+        format!("{:#?}\n{:?}", world.protocol.options, world.triggers)
     }
 
     fn format_event(event: &Event) -> String {
@@ -205,9 +205,13 @@ impl Protocol for Raft {
     }
 
     fn on_log_synced(node: &mut NodeState, writes: &[LogWrite]) {
-        if let Some(identity) = writes.iter().rev().find_map(|write| write.identity.as_ref()) {
-            node.voter_id = (identity.votes_from == 0).then_some(identity.id);
+        for write in writes {
+            node.record_synced(write);
         }
+    }
+
+    fn extend_quorum(world: &mut World<Self>) -> SimResult<Vec<usize>> {
+        Ok(world.missing_quorum_nodes())
     }
 
     fn unsettled(world: &World<Self>) -> Option<String> {
@@ -221,6 +225,9 @@ impl Protocol for Raft {
     fn finish(world: &mut World<Self>) -> SimResult {
         world.run_scenarios()?;
         world.check_ledgers()?;
+        if world.protocol.options.scenarios.verify_as_client {
+            world.verify_as_client()?;
+        }
         world.check_batch_limits()
     }
 }

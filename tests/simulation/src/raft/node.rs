@@ -1,20 +1,24 @@
 //! The state of a Raft node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::raft::core::{Origin, Tip};
+use consensus::raft::responses::ChannelQuery;
+use consensus::raft::{ChannelState, first_block_metadata, read_block_metadata};
+use consensus::support::BlockReadError;
+use consensus::wal::{LogWrite, TakenPart};
+use consensus::{BatchConfig, ConsenterMetadata, Member};
 use ledger::disk::SimDisk;
 use ledger::index::MemoryIndex;
 use ledger::{BlockStore, LedgerFactory, LedgerOptions};
-use prost::Message as _;
-use protos::block::{Hash, last_config, orderer_metadata};
-use protos::wire::common::{Block, BlockHeader, Metadata};
-use protos::wire::etcdraft::{BlockMetadata, ConfigMetadata, Consenter};
-use protos::{BlockNumber, ConsenterId, Height, SealedBlock};
+use protos::block::{last_config, orderer_metadata};
+use protos::wire::common::{Block, BlockHeader};
+use protos::wire::etcdraft::{BlockMetadata, Consenter};
+use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height, SealedBlock};
 
 use super::block_writer::{AppendedBlock, QueuedBlock};
-use super::config::{Checks, Configs};
+use super::config::{Checks, Configs, consenters};
 use crate::kernel::{Material, Run, SimResult, violation};
 
 /// An upper bound on the size of the header that the ledger writes before each block.
@@ -32,6 +36,17 @@ pub struct NodeState {
     pub(super) join_height: Height,
     /// The id under which the node has a complete log.
     pub(super) voter_id: Option<ConsenterId>,
+    /// The node has lost its log, and has not become a voter again.
+    pub(super) has_lost_log: bool,
+    /// The highest id under which the node has lost its log.
+    pub(super) lost_id: Option<ConsenterId>,
+    /// The highest ledger height before a loss of blocks.
+    pub(super) former_height: Height,
+    /// The nodes that this node queries after it has removed the channel.
+    pub(super) queried: Vec<usize>,
+    /// The durable term and list of participants.
+    pub(super) term: u64,
+    pub(super) seen: TakenPart,
     /// An id that the node has learned it must no longer use.
     pub(super) stale_id: Option<ConsenterId>,
     /// The index of the TLS certificate in use.
@@ -39,7 +54,30 @@ pub struct NodeState {
     pub(super) is_previous_release: bool,
 }
 
+impl NodeState {
+    pub(super) fn has_all_blocks(&self) -> bool {
+        self.synced >= self.former_height
+    }
+
+    pub(super) fn record_synced(&mut self, write: &LogWrite) {
+        if let Some(identity) = &write.identity {
+            self.voter_id = (identity.votes_from == 0 && identity.lost.is_none()).then_some(identity.id);
+            self.has_lost_log &= self.voter_id.is_none();
+        }
+        if let Some(seen) = write.taken_part.as_deref() {
+            self.seen = seen.clone();
+        }
+        self.term = write.hard_state.map_or(self.term, |state| state.term);
+    }
+}
+
 pub struct ProcessState {
+    /// The TLS certificate that the process presents.
+    certificate: &'static Bytes,
+    /// The height at which the node, as a follower, last checked whether it may be a consenter.
+    pub(super) role_checked_at: Option<Height>,
+    /// Whether each fetched config block lists this node. Cached, because reading a config is expensive.
+    pub(super) listed_in: BTreeMap<BlockNumber, bool>,
     pub(super) store: BlockStore,
     factory: LedgerFactory,
     pub(super) checks: Checks,
@@ -58,14 +96,18 @@ pub struct MemberState {
     pub(super) unsynced_blocks: Vec<AppendedBlock>,
     /// The last block that the core has requested to be pulled.
     pub(super) catch_up: Option<BlockNumber>,
-    pub(super) is_checking_if_new: bool,
-    /// The former members to ask, besides the consenters, while the core checks whether it was removed.
-    pub(super) former_members: Option<Vec<usize>>,
+    pub(super) channel_query: Option<ChannelQuery>,
 }
 
 impl ProcessState {
     /// Opens the ledger on `disk`, and initializes an empty one with `genesis`.
-    pub(super) fn open(disk: &SimDisk, run: Run, genesis: &Block, configs: &Configs) -> SimResult<Self> {
+    pub(super) fn open(
+        disk: &SimDisk,
+        run: Run,
+        certificate: &'static Bytes,
+        genesis: &Block,
+        configs: &Configs,
+    ) -> SimResult<Self> {
         let material = Material::get();
         let index = Arc::new(MemoryIndex::default());
         let factory =
@@ -83,34 +125,24 @@ impl ProcessState {
         let rules = configs
             .get(&config)
             .ok_or("the ledger contains an unknown config block")?;
+        let members = consenters(&rules)?.len();
         Ok(Self {
+            certificate,
+            role_checked_at: None,
+            listed_in: BTreeMap::new(),
             store,
             factory,
             checks: Checks::new(rules, Arc::clone(&material.nodes[run.node]), run.number),
             last_config,
-            metadata: block_metadata(&tip).map_or_else(|| genesis_metadata(&config), Ok)?,
+            metadata: block_metadata(&tip).unwrap_or_else(|| first_block_metadata(members)),
             tip: tip.header.ok_or("a block has no header")?,
         })
     }
 
-    /// Returns the newest block in the form that the core needs.
-    pub(super) fn chain_tip(&self) -> SimResult<Tip> {
-        let sealed = self
-            .store
-            .reader()
-            .tip()
-            .map_err(violation)?
-            .ok_or("the ledger is empty")?;
-        let mut block = sealed.decode().map_err(violation)?;
-        for slot in &mut block.metadata.get_or_insert_default().metadata {
-            slot.clear();
-        }
-        Ok(Tip {
-            number: sealed.number(),
-            hash: *sealed.hash(),
-            metadata: self.metadata.clone(),
-            entry: block.encode_to_vec().into(),
-        })
+    /// Returns the consenter metadata of the newest block.
+    pub(super) fn consenter_metadata(&self) -> SimResult<ConsenterMetadata> {
+        let metadata = orderer_metadata(&self.block(BlockNumber(self.tip.number))?).map_err(violation)?;
+        Ok(ConsenterMetadata(metadata.unwrap_or_default().consenter_metadata))
     }
 
     pub(super) fn block(&self, number: BlockNumber) -> SimResult<Block> {
@@ -131,27 +163,6 @@ impl ProcessState {
             .sum()
     }
 
-    pub(super) fn origin(&self) -> SimResult<Origin> {
-        let hash = |number| -> SimResult<Option<Hash>> {
-            let block = self.store.reader().get(BlockNumber(number)).map_err(violation)?;
-            Ok(block.map(|block| *block.hash()))
-        };
-        Ok(Origin {
-            genesis: hash(0)?.ok_or("the ledger is empty")?,
-            first: hash(1)?,
-        })
-    }
-
-    pub(super) fn consensus_metadata(&self) -> Bytes {
-        self.checks
-            .rules()
-            .bundle()
-            .orderer()
-            .consensus_type
-            .metadata
-            .clone()
-    }
-
     pub(super) fn remove_ledger(self) {
         drop(self.store);
         // If the disk stops, the next start either completes the removal or finds the ledger intact.
@@ -168,11 +179,11 @@ impl ProcessState {
         }
     }
 
-    /// Returns the current id of the consenter with this TLS certificate.
-    pub(super) fn id_of(&self, consenters: &[Consenter], certificate: &Bytes) -> Option<ConsenterId> {
+    /// Returns the current id of this node, if it is one of `consenters`.
+    pub(super) fn own_id(&self, consenters: &[Consenter]) -> Option<ConsenterId> {
         let index = consenters
             .iter()
-            .position(|consenter| consenter.client_tls_cert == *certificate)?;
+            .position(|consenter| consenter.client_tls_cert == *self.certificate)?;
         self.metadata.consenter_ids.get(index).copied().map(ConsenterId)
     }
 }
@@ -187,21 +198,50 @@ fn read_block(store: &BlockStore, number: BlockNumber) -> SimResult<Block> {
 
 /// Returns the Raft metadata of a block. A genesis block has none.
 pub(super) fn block_metadata(block: &Block) -> Option<BlockMetadata> {
-    let value = orderer_metadata(block).ok()??.consenter_metadata;
-    if value.is_empty() {
-        return None;
-    }
-    BlockMetadata::decode(Metadata::decode(value).ok()?.value).ok()
+    read_block_metadata(block).ok()?
 }
 
-fn genesis_metadata(genesis: &Block) -> SimResult<BlockMetadata> {
-    let bundle = configtx::Bundle::from_block(genesis).map_err(violation)?;
-    let metadata =
-        ConfigMetadata::decode(bundle.orderer().consensus_type.metadata.clone()).map_err(violation)?;
-    let count = metadata.consenters.len() as u64;
-    Ok(BlockMetadata {
-        consenter_ids: (1..=count).collect(),
-        next_consenter_id: count + 1,
-        raft_index: 0,
-    })
+impl ChannelState for ProcessState {
+    fn channel_id(&self) -> &ChannelId {
+        &Material::get().channel
+    }
+
+    fn height(&self) -> Height {
+        Height(self.store.next_number().0)
+    }
+
+    fn config_seq(&self) -> ConfigSeq {
+        self.checks.rules().bundle().sequence()
+    }
+
+    fn batch_config(&self) -> BatchConfig {
+        self.checks.rules().batch()
+    }
+
+    fn consensus_type(&self) -> String {
+        self.checks.rules().bundle().orderer().consensus_type.kind.clone()
+    }
+
+    fn consensus_metadata(&self) -> Bytes {
+        self.checks
+            .rules()
+            .bundle()
+            .orderer()
+            .consensus_type
+            .metadata
+            .clone()
+    }
+
+    fn own_place(&self, members: &[Member]) -> Option<usize> {
+        members
+            .iter()
+            .position(|member| member.client_tls_cert == *self.certificate)
+    }
+
+    fn find_block(&self, number: BlockNumber) -> Result<Option<Block>, BlockReadError> {
+        if number.0 >= self.store.height().0 {
+            return Ok(None);
+        }
+        self.block(number).map(Some).map_err(BlockReadError::Unreadable)
+    }
 }

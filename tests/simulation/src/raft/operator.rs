@@ -6,6 +6,7 @@ use client::config_edit::consenter::{
     TlsCertificates, TlsChange, add_consenter, remove_consenter, rotate_certificates,
 };
 use consensus::Submission;
+use consensus::raft::core::Intake;
 use protos::wire::common::Config;
 use protos::wire::etcdraft::Consenter;
 
@@ -13,10 +14,20 @@ use super::config::{consenters, nodes_of};
 use super::node::ProcessState;
 use super::{NODES, Raft};
 use crate::kernel::material::address;
-use crate::kernel::{Material, Micros, Process, SimResult, World};
+use crate::kernel::{Material, Member, Micros, Process, SimResult, World};
 
 /// Maximum number of attempts at a membership change, which may be refused or lost.
 const ATTEMPTS: u32 = 20;
+/// Minimum interval between equal requests. Validating an update is the most expensive step of a simulation.
+const REQUEST_INTERVAL: Micros = Micros::millis(1_200);
+
+/// A config update that was submitted to a node.
+pub(super) struct Request {
+    /// The consenters that the update was computed from. It stays valid until they change.
+    pub(super) base: Vec<Consenter>,
+    pub(super) change: Change,
+    time: Micros,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
@@ -52,8 +63,8 @@ impl World<Raft> {
         let node = self.rng.index(NODES);
         let change = match (self.rng.index(4), members.contains(&node)) {
             _ if !self.options.membership => Change::BatchSize,
-            (1, false) if self.can_add(&members) => Change::Add(node),
-            (2, true) if self.can_remove(node, &members) => Change::Remove(node),
+            (1, false) if self.may_request(Change::Add(node), &members) => Change::Add(node),
+            (2, true) if self.may_request(Change::Remove(node), &members) => Change::Remove(node),
             (3, true) => Change::RotateCertificate(node),
             _ => Change::BatchSize,
         };
@@ -120,13 +131,11 @@ impl World<Raft> {
             }
             return Ok(());
         }
-        let is_safe = if is_member {
-            self.can_add(&members)
-        } else {
-            self.can_remove(node, &members)
-        };
-        if is_safe {
-            self.request_through_any(Change::toggle(node, &members), &members)?;
+        let change = Change::toggle(node, &members);
+        let is_recent =
+            |request: &Request| request.change == change && self.now < request.time + REQUEST_INTERVAL;
+        if self.may_request(change, &members) && !self.protocol.requested.iter().any(is_recent) {
+            self.request_through_any(change, &members)?;
         }
         let delay = self.rng.millis(20, 400);
         self.schedule(delay, move |world| {
@@ -141,32 +150,18 @@ impl World<Raft> {
             return Ok(());
         };
         let members = self.members();
-        if members.contains(&node) && self.member_of(node).is_some_and(|member| member.id != lost_id) {
+        if members.contains(&node) && self.member_of(node).is_some_and(|member| member.id > lost_id) {
             self.protocol.lost_logs.remove(&node);
             return Ok(());
         }
-        let others = Change::Remove(node).apply(members.clone());
-        self.request_through_any(Change::toggle(node, &members), &others)
-    }
-
-    /// A new member does not vote before it has heard from a leader, unless it makes the number of members even. The
-    /// existing members must therefore be a quorum of the new set.
-    fn can_add(&self, members: &[usize]) -> bool {
-        let size = members.len() + 1;
-        self.count_intact(members) + usize::from(size.is_multiple_of(2)) > size / 2
-    }
-
-    /// The remaining members must have a quorum.
-    fn can_remove(&self, node: usize, members: &[usize]) -> bool {
-        let remaining = Change::Remove(node).apply(members.to_vec());
-        self.count_intact(&remaining) > remaining.len() / 2
-    }
-
-    fn count_intact(&self, members: &[usize]) -> usize {
-        members
-            .iter()
-            .filter(|member| self.wiped != Some(**member))
-            .count()
+        let (change, others) = (
+            Change::toggle(node, &members),
+            Change::Remove(node).apply(members.clone()),
+        );
+        if !self.may_request(change, &members) {
+            return Ok(());
+        }
+        self.request_through_any(change, &others)
     }
 
     pub(super) fn request_through_any(&mut self, change: Change, nodes: &[usize]) -> SimResult {
@@ -177,6 +172,10 @@ impl World<Raft> {
 
     /// Computes an update of the newest config and submits it to the node `through`.
     fn request(&mut self, change: Change, through: usize) -> SimResult {
+        let accepts = |member: &Member<Raft>| member.core.accepts() && member.core.intake() == Intake::Open;
+        if !self.member_of(through).is_some_and(accepts) {
+            return Ok(());
+        }
         let Some(config) = self
             .most_advanced()
             .map(|state| state.checks.rules().bundle().config().clone())
@@ -187,7 +186,11 @@ impl World<Raft> {
             return Ok(());
         };
         self.updates += 1;
-        self.protocol.requested.push((self.newest_consenters()?, change));
+        self.protocol.requested.push(Request {
+            base: self.newest_consenters()?,
+            change,
+            time: self.now,
+        });
         let Some(update) = Material::get().update(&config, &updated, self.updates) else {
             return Ok(());
         };

@@ -11,12 +11,21 @@ use protos::wire::orderer::BatchSize;
 use super::TICK_MILLIS;
 use super::faults::{DataLoss, Wipe};
 use crate::kernel::material::address;
-use crate::kernel::{Fault, LinkQuality, Material, Micros, Options, Rng};
+use crate::kernel::{Fault, LinkQuality, Material, Micros, Options, Rng, Triggers};
+
+const WIPES: [Wipe; 7] = [
+    Wipe::Log,
+    Wipe::All,
+    Wipe::All,
+    Wipe::AllAndLateJoin,
+    Wipe::Entries,
+    Wipe::LogTail,
+    Wipe::LedgerTail,
+];
 
 #[derive(Debug)]
 pub(super) struct RaftOptions {
     pub(super) channel: ChannelOptions,
-    pub(super) wipe: Option<Wipe>,
     /// Mean interval between multi-step operations.
     pub(super) operations: Option<Micros>,
     /// Starts that run the previous release, per mille.
@@ -28,10 +37,12 @@ pub(super) struct RaftOptions {
 
 /// The scenarios that run after healing.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the scenarios are independent")]
 pub(super) struct Scenarios {
     pub(super) add_member: bool,
     pub(super) remove_member: bool,
     pub(super) change_type: bool,
+    pub(super) verify_as_client: bool,
 }
 
 #[derive(Debug)]
@@ -41,12 +52,12 @@ pub(super) struct ChannelOptions {
     batch_timeout: Micros,
 }
 
-pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, RaftOptions) {
+pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, RaftOptions) {
     let members = rng.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]);
     // Short timeouts cause elections with several candidates.
     let election_ticks = rng.pick(&[3, 3, 4, 5, 7, 10]);
     let membership = rng.chance(600);
-    let fault_duration = rng.millis(8_000, 25_000);
+    let fault_duration = rng.millis(6_000, 20_000);
     let channel = ChannelOptions::draw(rng, election_ticks);
     let links = LinkQuality {
         delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 200, 400]))),
@@ -63,22 +74,38 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, RaftOptions) {
     let partitions = rng.maybe_interval(600, 1_000, 8_000);
     let pauses = rng.maybe_interval(300, 1_000, 8_000);
     let halts = rng.maybe_interval(450, 1_000, 8_000);
-    let wipe = draw_wipe(rng);
-    // Only the first attempt that the channel can survive takes effect.
-    let wipes = wipe.map(|_| Micros(fault_duration.0 / 6));
+    let wipe = Fault::Protocol(DataLoss::Wipe(rng.pick(&WIPES)));
+    let wipes = rng.maybe_interval(450, 1_000, 5_000);
     let restores = rng.maybe_interval(400, 300, 4_000);
     let removals = rng.maybe_interval(300, 1_000, 8_000);
-    let faults = vec![
+    let mut faults = vec![
         (Fault::Crash, crashes),
         (Fault::PowerLoss, rng.maybe_interval(150, 4_000, 12_000)),
         (Fault::Partition, partitions),
         (Fault::Pause, pauses),
         (Fault::Halt, halts),
-        (Fault::Protocol(DataLoss::Wipe), wipes),
+        (Fault::Isolate, rng.maybe_interval(600, 500, 4_000)),
+        (wipe, wipes),
         (Fault::Protocol(DataLoss::RemoveChannel), removals),
         (Fault::Protocol(DataLoss::RestoreDisk), restores),
         (Fault::SlowDisk, slow_disks),
     ];
+    let mut triggers = Triggers::default();
+    if rng.chance(600) {
+        let erase = Fault::Protocol(DataLoss::Wipe(Wipe::All));
+        let triggered = [
+            Fault::Isolate,
+            Fault::Isolate,
+            erase,
+            erase,
+            wipe,
+            Fault::Crash,
+            Fault::Halt,
+        ];
+        triggers = Triggers::draw(rng, &triggered);
+        // Protocol events need a cluster that is mostly able to make progress.
+        faults.retain(|(fault, _)| matches!(fault, Fault::Isolate) || rng.chance(250));
+    }
     let updates = rng.maybe_interval(600, 500, 4_000);
     let operations = rng.maybe_interval(700, 1_000, 8_000).filter(|_| membership);
     let previous_release = rng.maybe_rate(300, 700);
@@ -86,6 +113,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, RaftOptions) {
         add_member: membership && rng.chance(400),
         remove_member: membership && rng.chance(500),
         change_type: rng.chance(300),
+        verify_as_client: rng.chance(200),
     };
     let common = Options {
         members,
@@ -105,24 +133,12 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, RaftOptions) {
     };
     let raft = RaftOptions {
         channel,
-        wipe,
         operations,
         previous_release,
         bad_sources: rng.maybe_rate(300, 300),
         scenarios,
     };
-    (common, raft)
-}
-
-fn draw_wipe(rng: &mut Rng) -> Option<Wipe> {
-    let mut corruption = rng.fork();
-    let wipe = rng
-        .chance(250)
-        .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::AllAndLateJoin]));
-    if corruption.chance(200) {
-        return Some(corruption.pick(&[Wipe::Entries, Wipe::LogTail, Wipe::LedgerTail]));
-    }
-    wipe
+    (common, triggers, raft)
 }
 
 impl ChannelOptions {

@@ -1,109 +1,112 @@
-//! Queries that a core sends to other nodes outside Raft.
+//! Queries that a core sends to other nodes outside Raft. The simulation collects the responses, and production code
+//! evaluates them.
 
+use bytes::Bytes;
+use consensus::Member;
+use consensus::block_source::Heights;
 use consensus::raft::core::{Candidate, Event};
+use consensus::raft::opening::origin;
+use consensus::raft::responses::{ChannelQuery, candidate_height, newest_config};
 use protos::Height;
 use protos::block::Hash;
 
-use super::config::{consenters, is_raft, lists, nodes_of};
+use super::config::ENDPOINT_NODE;
 use super::{NODES, Raft};
 use crate::Bug;
-use crate::kernel::{Micros, Run, SimResult, World};
+use crate::kernel::{Material, Micros, Run, SimResult, World, block_number};
 
 pub(super) const QUERY_LATENCY: Micros = Micros::millis(5);
 const RETRY_INTERVAL: Micros = Micros::millis(400);
 
 impl World<Raft> {
-    /// A channel is new if a majority has only the genesis block and no reachable node has more.
-    pub(super) fn check_if_new(&mut self, run: Run) -> SimResult {
-        if !self
-            .member(run)
-            .is_some_and(|member| member.state.is_checking_if_new)
-        {
-            return Ok(());
-        }
-        let consenters = consenters(self.state(run).checks.rules())?;
-        let height = |node| self.network.connects(run.node, node).then(|| self.height(node));
-        let at_genesis = nodes_of(&consenters)
-            .into_iter()
-            .filter(|node| height(*node) == Some(Height(1)));
-        let event = if (0..NODES).any(|node| height(node) > Some(Height(1))) {
-            Event::ChannelHasBlocks { is_known: false }
-        } else if at_genesis.count() > consenters.len() / 2 {
-            Event::ChannelIsNew
-        } else {
-            self.schedule_for(run, RETRY_INTERVAL, Self::check_if_new);
-            return Ok(());
+    /// Starts to find out whether the channel exists on other nodes.
+    pub(super) fn query_channel(&mut self, run: Run, first: Option<Hash>, former: &Bytes) {
+        let Some(query) = ChannelQuery::new(self.state(run), first, former) else {
+            return self.schedule_for(run, Micros(0), |world, run| world.step(run, Event::ChannelIsNew));
         };
-        self.with_member(run, |member| member.state.is_checking_if_new = false);
-        self.step(run, event)
+        self.with_member(run, |member| member.state.channel_query = Some(query));
+        self.schedule_for(run, QUERY_LATENCY, Self::poll_channel_query);
     }
 
-    /// A node that had the channel before, with `first` as the hash of block 1, asks whether that chain still exists.
-    /// In a simulation it always does.
-    pub(super) fn check_if_removed(&mut self, run: Run, first: Hash) -> SimResult {
-        let Some(mut members) = self
+    fn poll_channel_query(&mut self, run: Run) -> SimResult {
+        let Some(query) = self
             .member(run)
-            .and_then(|member| member.state.former_members.clone())
+            .and_then(|member| member.state.channel_query.take())
         else {
             return Ok(());
         };
-        members.extend(nodes_of(&consenters(self.state(run).checks.rules())?));
-        members.retain(|member| *member != run.node);
-        let responds = |node: &usize| {
-            *node != run.node && self.network.connects(run.node, *node) && self.run_of(*node).is_some()
+        let of_member =
+            |member: &Member| self.reported_height(run.node, Material::get().owner(&member.server_tls_cert)?);
+        let heights = Heights {
+            endpoints: self
+                .reported_height(run.node, ENDPOINT_NODE)
+                .into_iter()
+                .collect(),
+            consenters: query.others.iter().map(of_member).collect(),
         };
-        let source = (0..NODES)
-            .filter(responds)
-            .find(|node| self.height(*node) > Height(1));
-        if source.is_none() && !members.is_empty() && members.iter().all(responds) {
-            return Err(format!(
-                "node {} mistakes the existing channel for a new one",
-                run.node
-            ));
+        let first_blocks: Vec<_> = (0..NODES)
+            .filter(|other| query.needs_first_blocks(&heights) && self.responds(run.node, *other))
+            .filter_map(|other| origin(self.state_of(other)?).ok()?.first)
+            .collect();
+        if let Some(status) = query.evaluate(&heights, &first_blocks) {
+            return self.step(run, status.into());
         }
-        // Retry if no source responds or the source's disk has stopped. A single consenter would start a new chain
-        // instead of retrying, so its operator joins it to the channel only once a follower with the blocks responds.
-        let Some(origin) = source.and_then(|source| self.state_of(source)?.origin().ok()) else {
-            self.schedule_for(run, RETRY_INTERVAL, move |world, run| {
-                world.check_if_removed(run, first)
-            });
-            return Ok(());
-        };
-        self.with_member(run, |member| member.state.former_members = None);
-        let is_known = origin.first == Some(first);
-        self.step(run, Event::ChannelHasBlocks { is_known })
+        self.with_member(run, |member| member.state.channel_query = Some(query));
+        self.schedule_for(run, RETRY_INTERVAL, Self::poll_channel_query);
+        Ok(())
     }
 
     pub(super) fn fetch_newest_config(&mut self, run: Run) -> SimResult {
-        let others = (0..NODES).filter(|other| *other != run.node && self.reaches(run.node, *other));
+        let others = (0..NODES).filter(|other| self.responds(run.node, *other));
         let states = others.filter_map(|other| self.state_of(other));
         let durable = states.filter(|state| state.last_config.0 < state.store.height().0);
-        let Some(newest) = durable.max_by_key(|state| state.last_config) else {
+        let newest = durable.max_by_key(|state| state.last_config);
+        // Reading fails if the disk has stopped.
+        let Some(block) = newest.and_then(|state| state.block(state.last_config).ok()) else {
             return Ok(());
         };
-        let rules = newest.checks.rules();
-        let is_listed = !is_raft(rules) || lists(&consenters(rules)?, self.certificate(run.node));
-        if !is_listed && self.has_bug(Bug::RemovalNotReported) {
+        let (number, state) = (block_number(&block), self.state(run));
+        let lists_this_node = match state.listed_in.get(&number) {
+            Some(is_listed) => *is_listed,
+            None => match newest_config(state, &block) {
+                Event::NewestConfig {
+                    lists_this_node: Ok(is_listed),
+                    ..
+                } => *state.listed_in.entry(number).or_insert(is_listed),
+                event => {
+                    return Err(format!(
+                        "node {} cannot use the newest config: {event:?}",
+                        run.node
+                    ));
+                }
+            },
+        };
+        if !lists_this_node && self.has_bug(Bug::RemovalNotReported) {
             return Ok(());
         }
-        let event = Event::NewestConfig {
-            number: newest.last_config,
-            lists_this_node: Ok(is_listed),
-        };
-        self.step(run, event)
+        let lists_this_node = Ok(lists_this_node);
+        self.step(
+            run,
+            Event::NewestConfig {
+                number,
+                lists_this_node,
+            },
+        )
     }
 
     /// A member without a log asks `node`, a candidate, for its height.
     pub(super) fn fetch_height(&mut self, run: Run, candidate: Candidate, node: usize) -> SimResult {
-        if !self.reaches(run.node, node) {
-            return Ok(());
-        }
-        let event = Event::CandidateHeight {
-            candidate,
-            height: self.height(node),
-            last_config: self.state(run).last_config,
-        };
-        self.step(run, event)
+        let height = self.reported_height(run.node, node);
+        let event = height.and_then(|height| candidate_height(self.state(run), candidate, height));
+        event.map_or(Ok(()), |event| self.step(run, event))
+    }
+
+    fn responds(&self, from: usize, to: usize) -> bool {
+        from != to && self.reaches(from, to) && self.run_of(to).is_some()
+    }
+
+    fn reported_height(&self, from: usize, to: usize) -> Option<Height> {
+        self.responds(from, to).then(|| self.height(to))
     }
 
     /// Returns the durable height of a node, or 0 while it is down.

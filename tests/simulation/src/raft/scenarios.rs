@@ -1,6 +1,7 @@
-//! Liveness scenarios and final checks on a healed cluster.
+//! The choice of a healthy quorum, and liveness scenarios and final checks on a healed cluster.
 
 use client::envelope::EnvelopeSigner;
+use configtx::chain_verify::ChainVerifier;
 use configtx::encode::encode_config_envelope;
 use configtx::validator::propose_config_update;
 use consensus::{Submission, SubmissionKind};
@@ -24,6 +25,24 @@ const PROGRESS_TIMEOUT: Micros = Micros::secs(30);
 const POLL_INTERVAL: Micros = Micros::millis(200);
 
 impl World<Raft> {
+    /// Picks random voters until the healthy quorum has a majority of each active config. If too few members are voters
+    /// yet, as on a new channel, all nodes are healed.
+    pub(super) fn missing_quorum_nodes(&mut self) -> Vec<usize> {
+        let mut quorum = self.quorum.clone();
+        for members in self.active_memberships() {
+            let voters = self.complete_members(&members);
+            for node in self.rng.permutation(NODES) {
+                let has_majority =
+                    voters.iter().filter(|voter| quorum.contains(voter)).count() > members.len() / 2;
+                let is_useful = voters.contains(&node) || voters.len() <= members.len() / 2;
+                if !has_majority && is_useful && !quorum.contains(&node) {
+                    quorum.push(node);
+                }
+            }
+        }
+        quorum.split_off(self.quorum.len())
+    }
+
     pub(super) fn run_scenarios(&mut self) -> SimResult {
         self.submit_to_each_member()?;
         self.settle("after fresh envelopes")?;
@@ -61,7 +80,7 @@ impl World<Raft> {
     fn rely_on_new_member(&mut self) -> SimResult {
         let mut up = self.members();
         let new = (0..NODES).find(|node| !up.contains(node));
-        let Some(new) = new.filter(|_| up.len() > 1 && self.wiped.is_none()) else {
+        let Some(new) = new else {
             return Ok(());
         };
         self.hold_down(new);
@@ -85,7 +104,7 @@ impl World<Raft> {
     /// A removed member must keep voting until the others have a quorum without it.
     fn remove_needed_member(&mut self) -> SimResult {
         let mut up = self.members();
-        if up.len() < 3 || self.wiped.is_some() {
+        if up.len() < 2 {
             return Ok(());
         }
         let removed = up.swap_remove(self.rng.index(up.len()));
@@ -220,6 +239,20 @@ impl World<Raft> {
         Ok(())
     }
 
+    /// The ledger of a random node must pass the verification that the SDK applies to a block stream.
+    pub(super) fn verify_as_client(&mut self) -> SimResult {
+        let running = self.running();
+        let run = self.rng.pick(&running);
+        let mut verifier = ChainVerifier::of(Some(Material::get().channel.clone()));
+        for number in (0..self.height(run.node).0).map(BlockNumber) {
+            let block = self.state(run).store.reader().get(number).map_err(violation)?;
+            let result = verifier.check(&block.ok_or("a block below the height is missing")?);
+            result
+                .map_err(|error| format!("a client rejects block {number} of node {}: {error}", run.node))?;
+        }
+        Ok(())
+    }
+
     pub(super) fn check_batch_limits(&mut self) -> SimResult {
         let mut rules = self.protocol.configs.first(&self.protocol.genesis)?;
         for block in self.invariants.no_fork.chain() {
@@ -246,6 +279,7 @@ fn type_change(node: usize, rules: &Rules) -> SimResult<Submission> {
     let value = value.ok_or("the config has no consensus type")?;
     let mut consensus = ConsensusType::decode(value.value.clone()).map_err(violation)?;
     "solo".clone_into(&mut consensus.r#type);
+    consensus.metadata.clear();
     value.value = consensus.encode_to_vec().into();
 
     let update = material

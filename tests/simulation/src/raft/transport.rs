@@ -128,7 +128,7 @@ impl World<Raft> {
                 },
             );
         }
-        if self.network.stream(from, to) == stream {
+        if self.network.is_current(stream) {
             self.schedule_on(from, Micros::millis(150), move |world| world.open_stream(stream));
         }
         Ok(())

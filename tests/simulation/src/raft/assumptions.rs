@@ -1,0 +1,163 @@
+//! The assumptions of the fault model. Each one is a documented limit of ADR 017 or ADR 019, and no other code restricts
+//! the faults.
+
+use consensus::raft::first_block_metadata;
+use ledger::disk::SimDisk;
+use protos::block::last_config;
+use protos::wire::common::Block;
+use protos::{BlockNumber, ConsenterId, Height};
+
+use super::config::{ENDPOINT_NODE, consenters, nodes_of};
+use super::node::block_metadata;
+use super::operator::Change;
+use super::{NODES, Raft};
+use crate::kernel::{SimLog, World, block_number};
+
+/// The members of one config, each with its id.
+pub(super) type Membership = Vec<(usize, ConsenterId)>;
+
+impl World<Raft> {
+    /// The channel halts if a majority of the logs is lost. The other members must therefore be a majority of complete
+    /// members under each active config, and after each requested change that may still be ordered.
+    pub(super) fn may_lose_log(&self, node: usize) -> bool {
+        let memberships = self.active_memberships();
+        let has_majority = |members: &Membership, listed: &[usize]| {
+            let remaining = self.complete_members(members);
+            let remaining = remaining
+                .iter()
+                .filter(|other| **other != node && listed.contains(other));
+            remaining.count() > listed.len() / 2
+        };
+        let listed = |members: &Membership| members.iter().map(|(node, _)| *node).collect::<Vec<_>>();
+        let Some(newest) = memberships.first() else {
+            return false;
+        };
+        let config = self
+            .invariants
+            .no_fork
+            .chain()
+            .last()
+            .and_then(|tip| self.rules_after(tip));
+        let current = config.and_then(|rules| consenters(&rules).ok());
+        let mut pending = self
+            .protocol
+            .requested
+            .iter()
+            .filter(|request| Some(&request.base) == current.as_ref());
+        memberships
+            .iter()
+            .all(|members| has_majority(members, &listed(members)))
+            && pending.all(|request| has_majority(newest, &request.change.apply(listed(newest))))
+    }
+
+    /// For the same reason, an operator changes the members only if a majority of the new set has not lost data. A new
+    /// member counts if it makes the number of members even.
+    pub(super) fn may_request(&self, change: Change, members: &[usize]) -> bool {
+        let after = change.apply(members.to_vec());
+        let is_intact = |node: &&usize| members.contains(node) && !self.nodes[**node].state.has_lost_log;
+        let new_voters = usize::from(after.len() > members.len() && after.len().is_multiple_of(2));
+        after.iter().filter(is_intact).count() + new_voters > after.len() / 2
+    }
+
+    /// A member that forgets its id and term is safe unless another member still considers it new, or a replaced leader
+    /// is still running.
+    pub(super) fn may_forget_identity(&self, node: usize, id: ConsenterId) -> bool {
+        let term = self.member_of(node).map_or(0, |member| member.core.status().term);
+        let is_replaced_leader = |other: usize| {
+            self.member_of(other)
+                .is_some_and(|member| member.core.leads() && member.core.status().term < term)
+        };
+        let considers_new = |(other, _): &(usize, ConsenterId)| {
+            let seen = &self.nodes[*other].state.seen;
+            *other != node && id.0 >= seen.known_from && !seen.ids.contains(&id)
+        };
+        !self.active_memberships().iter().flatten().any(considers_new) && !(0..NODES).any(is_replaced_leader)
+    }
+
+    /// The channel starts again from scratch if a majority of the genesis consenters has only the genesis block, or if a
+    /// node that has removed the channel finds its blocks on none of the nodes that it queries.
+    pub(super) fn may_lose_blocks(&self, node: usize) -> bool {
+        let founders = &self.protocol.founders;
+        let is_empty = |other: &usize| {
+            (founders.contains(other) || *other == ENDPOINT_NODE)
+                && (*other == node || self.nodes[*other].state.synced <= Height(1))
+        };
+        let has_source = |rejoining: usize| {
+            let state = &self.nodes[rejoining].state;
+            state.has_all_blocks()
+                || state.queried.is_empty()
+                || self.has_blocks(&state.queried, node, state.former_height)
+        };
+        let has_empty_majority = (0..NODES).filter(is_empty).count() > founders.len() / 2;
+        (founders.len() == 1 || !has_empty_majority) && (0..NODES).all(has_source)
+    }
+
+    /// Whether one of `nodes`, other than `except`, has at least this height.
+    pub(super) fn has_blocks(&self, nodes: &[usize], except: usize, height: Height) -> bool {
+        nodes
+            .iter()
+            .any(|node| *node != except && self.nodes[*node].state.synced >= height)
+    }
+
+    /// The only consenter of the genesis block would start a second chain from that block, so it joins with the newest
+    /// config block. Returns the height that the node must reach before it may be a consenter.
+    pub(super) fn required_join_height(&self, node: usize) -> Height {
+        let tip = self.invariants.no_fork.chain().last();
+        let config = tip.and_then(|tip| last_config(tip).ok());
+        config
+            .filter(|_| self.protocol.founders == [node])
+            .map_or(Height(0), Height::of_tip)
+    }
+
+    /// The previous release does not detect a copied log, so it never runs on a restored disk.
+    pub(super) fn may_run_previous_release(&self, node: usize) -> bool {
+        self.nodes[node].disk_generation == 0
+    }
+
+    /// Returns the members of the newest config, followed by those of the previous config if Raft may still use them.
+    pub(super) fn active_memberships(&self) -> Vec<Membership> {
+        let chain = &self.invariants.no_fork;
+        let Some(tip) = chain.chain().last() else {
+            return Vec::new();
+        };
+        let number = block_number(tip);
+        let previous = number
+            .0
+            .checked_sub(1)
+            .filter(|_| last_config(tip).ok() == Some(number));
+        let previous = previous.and_then(|previous| chain.get(BlockNumber(previous)));
+        let blocks = std::iter::once(tip).chain(previous);
+        blocks.filter_map(|block| self.membership_after(block)).collect()
+    }
+
+    fn membership_after(&self, block: &Block) -> Option<Membership> {
+        let nodes = nodes_of(&consenters(&*self.rules_after(block)?).ok()?);
+        let metadata = block_metadata(block).unwrap_or_else(|| first_block_metadata(nodes.len()));
+        let ids = metadata.consenter_ids.into_iter().map(ConsenterId);
+        Some(nodes.into_iter().zip(ids).collect())
+    }
+
+    fn rules_after(&self, block: &Block) -> Option<std::sync::Arc<orderer::processor::Rules>> {
+        let config = self.invariants.no_fork.get(last_config(block).ok()?)?;
+        self.protocol.configs.get(config)
+    }
+
+    /// Returns the members that have a complete log under their id, and all blocks that they ever had.
+    pub(super) fn complete_members(&self, members: &Membership) -> Vec<usize> {
+        let is_complete = |(node, id): &&(usize, ConsenterId)| {
+            let state = &self.nodes[*node].state;
+            state.voter_id == Some(*id) && state.has_all_blocks()
+        };
+        members
+            .iter()
+            .filter(is_complete)
+            .map(|(node, _)| *node)
+            .collect()
+    }
+}
+
+/// A copy of a log without a marker is adopted, because it looks like a log that is being upgraded.
+pub(super) fn is_detectable_copy(disk: &SimDisk) -> bool {
+    let log = SimLog::open(&disk.copy().root(), None);
+    log.is_ok_and(|(log, stored)| log.has_marker() || stored.identity.is_none())
+}
