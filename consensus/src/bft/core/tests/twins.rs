@@ -285,12 +285,9 @@ impl Random {
 /// All rounds for four members: each leader, each split into one or two partitions, and each loss.
 ///
 /// The first round is view 0. The caller varies the twin instead of that view's leader.
-fn all_rounds(cluster: &Cluster, has_loss: bool) -> Vec<Scenario> {
-    let mut losses = vec![Loss::Nothing];
-    if has_loss {
-        losses.push(Loss::Commits);
-        losses.extend(cluster.honest().into_iter().map(Loss::VotesExceptTo));
-    }
+fn all_rounds(cluster: &Cluster) -> Vec<Scenario> {
+    let mut losses = vec![Loss::Nothing, Loss::Commits];
+    losses.extend(cluster.honest().into_iter().map(Loss::VotesExceptTo));
     let mut rounds = Vec::new();
     for leader in 1..=if cluster.rounds.is_empty() { 1 } else { 4 } {
         for split in 0..16_usize {
@@ -308,7 +305,7 @@ fn all_rounds(cluster: &Cluster, has_loss: bool) -> Vec<Scenario> {
 }
 
 /// Returns the number of complete scenarios.
-fn enumerate(cluster: Cluster, rounds: usize, has_loss: bool, random: &mut Random) -> usize {
+fn enumerate(cluster: Cluster, rounds: usize, random: &mut Random) -> usize {
     if cluster.rounds.len() == rounds {
         cluster.recover(random);
         return 1;
@@ -316,18 +313,15 @@ fn enumerate(cluster: Cluster, rounds: usize, has_loss: bool, random: &mut Rando
     let continue_with = |round: Scenario| {
         let mut next = cluster.clone();
         next.play(&round);
-        enumerate(next, rounds, has_loss, random)
+        enumerate(next, rounds, random)
     };
-    all_rounds(&cluster, has_loss)
-        .into_iter()
-        .map(continue_with)
-        .sum()
+    all_rounds(&cluster).into_iter().map(continue_with).sum()
 }
 
-fn enumerate_all_twins(rounds: usize, has_loss: bool) -> usize {
+fn enumerate_all_twins(rounds: usize) -> usize {
     let random = &mut Random(Nonces::new(0));
     (1..=4)
-        .map(|twin| enumerate(Cluster::new(4, vec![twin]), rounds, has_loss, random))
+        .map(|twin| enumerate(Cluster::new(4, vec![twin]), rounds, random))
         .sum()
 }
 
@@ -388,7 +382,7 @@ fn sample(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn every_single_round_is_safe_and_recovers() {
-    assert_eq!(enumerate_all_twins(1, true), 4 * 80);
+    assert_eq!(enumerate_all_twins(1), 4 * 80);
 }
 
 #[test]
@@ -399,7 +393,7 @@ fn sampled_rounds_are_safe_and_recover() {
 #[test]
 #[ignore = "slow: cargo test -p consensus --lib tests::twins -- --ignored"]
 fn every_two_rounds_are_safe_and_recover() {
-    assert_eq!(enumerate_all_twins(2, true), 4 * 80 * 320);
+    assert_eq!(enumerate_all_twins(2), 4 * 80 * 320);
 }
 
 #[test]

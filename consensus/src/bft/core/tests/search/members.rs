@@ -74,19 +74,11 @@ pub(super) struct Members {
     pub(super) locals: Vec<Local>,
     /// The number of input sequences that the core has run.
     pub(super) runs: usize,
-    restarts: bool,
     /// The key has the member, its state, and its state after a restart.
-    index: HashMap<(u64, Summary, Option<Summary>), usize>,
+    index: HashMap<(u64, Summary, Summary), usize>,
 }
 
 impl Members {
-    pub(super) fn new(restarts: bool) -> Self {
-        Self {
-            restarts,
-            ..Self::default()
-        }
-    }
-
     /// Returns the index of the replica's state, and the messages that it sends in that state.
     pub(super) fn intern(&mut self, mut replica: Replica, catalog: &mut Catalog) -> (usize, Set) {
         forget_received(&mut replica.core);
@@ -95,7 +87,7 @@ impl Members {
         let decided = catalog.record_decision(replica.id, &replica.core.ledger.tip().decision.proposal);
         let sends = drain(&mut replica, catalog).with(decided);
         let summary = Summary::new(&replica.core);
-        let durable = self.restarts.then(|| Summary::new(&replica.restarted().core));
+        let durable = Summary::new(&replica.restarted().core);
         let key = (replica.id, summary.clone(), durable);
         let index = *self.index.entry(key).or_insert(self.locals.len());
         if index == self.locals.len() {
@@ -122,7 +114,7 @@ impl Members {
         if local.tried.is_none() {
             inputs.push(Input::Timeout);
             inputs.extend((local.replica.blocks.len() == 1).then_some(Input::Submit));
-            inputs.extend(self.restarts.then_some(Input::Restart));
+            inputs.push(Input::Restart);
             messages.clone_from(&catalog.constant);
         }
         let tried = local.tried.unwrap_or_default();

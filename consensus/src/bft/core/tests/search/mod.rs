@@ -4,6 +4,8 @@
 //! one view, and none votes for an invalid proposal.
 //!
 //! # Bounds
+//! Honest members may restart between any two transitions.
+//!
 //! Each view has two valid proposals and an invalid one. The Byzantine member sends any well-formed message about them that it
 //! can sign, and assembles decisions and `NewView` messages from the honest members' messages. Left out are malformed messages,
 //! view data replayed in another view, heartbeats, fetched blocks, config changes, and crashes during a write.
@@ -35,13 +37,6 @@ use super::world::*;
 use members::Members;
 use messages::{Batch, Catalog, Fact, Name, Set};
 
-#[derive(Clone, Copy, Debug)]
-struct Bounds {
-    views: u64,
-    /// Whether honest members may restart between transitions, any number of times.
-    restarts: bool,
-}
-
 #[derive(Clone, Copy)]
 struct State {
     locals: [usize; 3],
@@ -63,7 +58,7 @@ struct Search {
 }
 
 impl Search {
-    fn new(byzantine: u64, bounds: Bounds) -> Self {
+    fn new(byzantine: u64, views: u64) -> Self {
         let config = BftConfig {
             heartbeat_timeout: TICK,
             resend_interval: TICK,
@@ -71,8 +66,8 @@ impl Search {
             ..config(1..=4)
         };
         let mut search = Self {
-            catalog: Catalog::new(&config, byzantine, bounds.views),
-            members: Members::new(bounds.restarts),
+            catalog: Catalog::new(&config, byzantine, views),
+            members: Members::default(),
             states: Vec::new(),
             maximal: HashMap::default(),
             queue: BinaryHeap::new(),
@@ -188,9 +183,9 @@ impl Search {
     }
 }
 
-fn search_all_positions(bounds: Bounds) {
+fn search_all_positions(views: u64) {
     for byzantine in 1..=4 {
-        let mut search = Search::new(byzantine, bounds);
+        let mut search = Search::new(byzantine, views);
         let mut expanded = 0;
         while let Some((_, _, index)) = search.queue.pop() {
             if !search.states[index].is_subsumed {
@@ -198,9 +193,10 @@ fn search_all_positions(bounds: Bounds) {
                 search.expand(index);
             }
         }
-        search.assert_all_views_decide(byzantine, bounds.views);
+        search.assert_all_views_decide(byzantine, views);
         println!(
-            "{bounds:?}, Byzantine member {byzantine}: {expanded} states, {} transitions, {} local states, {} core runs",
+            "{views} views, Byzantine member {byzantine}: {expanded} states, {} transitions, \
+             {} local states, {} core runs",
             search.transitions,
             search.members.locals.len(),
             search.members.runs
@@ -210,26 +206,11 @@ fn search_all_positions(bounds: Bounds) {
 
 #[test]
 fn two_views_with_restarts_are_safe() {
-    search_all_positions(Bounds {
-        views: 2,
-        restarts: true,
-    });
-}
-
-#[test]
-#[ignore = "slow: cargo test -p consensus --lib tests::search -- --ignored --nocapture"]
-fn three_views_without_restarts_are_safe() {
-    search_all_positions(Bounds {
-        views: 3,
-        restarts: false,
-    });
+    search_all_positions(2);
 }
 
 #[test]
 #[ignore = "slow: cargo test -p consensus --lib tests::search -- --ignored --nocapture"]
 fn three_views_with_restarts_are_safe() {
-    search_all_positions(Bounds {
-        views: 3,
-        restarts: true,
-    });
+    search_all_positions(3);
 }
