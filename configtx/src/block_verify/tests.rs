@@ -2,7 +2,9 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use protos::wire::common::{BlockMetadata, IdentifierHeader, MetadataSignature, SignatureHeader};
+use protos::wire::common::{
+    BlockMetadata, ConfigValue, IdentifierHeader, MetadataSignature, SignatureHeader,
+};
 use serde::Deserialize;
 
 use super::*;
@@ -325,6 +327,113 @@ fn excess_signatures_are_rejected_before_they_are_decoded() {
         block.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = undecodable.into();
     });
     assert!(error.to_string().contains("1000 signatures"), "{error}");
+}
+
+/// The config of a Raft channel with capability `V3_0`, plus an `Orderers` value in which `count` IDs name node 1.
+fn raft_with_consenters(count: u32) -> Bundle {
+    let first = bundle("ecdsa/blocks/bft-four.block").orderer().consenters[0].clone();
+    let consenter_mapping = (1..=count).map(|id| Consenter { id, ..first.clone() }).collect();
+    let value = ConfigValue {
+        value: Orderers { consenter_mapping }.encode_to_vec().into(),
+        ..ConfigValue::default()
+    };
+    let raft = bundle("ecdsa/blocks/raft-three.block");
+    let mut config = raft.config().clone();
+    let orderer = config.channel_group.as_mut().unwrap().groups.get_mut(ORDERER);
+    orderer.unwrap().values.insert(ORDERERS.to_owned(), value);
+    Bundle::new(raft.channel_id().clone(), config).unwrap()
+}
+
+/// A signature of node 1 that identifies the node by its certificate.
+fn signature_by_certificate(value: &[u8], header: &BlockHeader) -> MetadataSignature {
+    let node = first_node("OrdererMSP");
+    let (creator, nonce) = (node.serialized().clone(), Bytes::from_static(b"nonce"));
+    block::signature(value, header, creator, nonce, |bytes| node.sign(bytes).into())
+}
+
+#[test]
+fn capability_v3_allows_signer_ids_without_bft() {
+    let block = block("ecdsa/blocksigs/bft-three.block");
+    assert_eq!(verify_signatures(&block, &raft_with_consenters(1)), Ok(()));
+}
+
+#[test]
+fn large_channel_allows_four_signatures_per_consenter() {
+    let mut block = block("ecdsa/blocksigs/bft-three.block");
+    rewrite_slot(&mut block, |slot| {
+        slot.signatures.resize(81, MetadataSignature::default());
+    });
+    let error = verify_signatures(&block, &raft_with_consenters(20)).unwrap_err();
+    assert!(error.to_string().contains("limit of 80"), "{error}");
+}
+
+#[test]
+fn consenter_that_signed_twice_keeps_signature_with_id() {
+    let mut block = block("ecdsa/blocksigs/bft-three.block");
+    let (header, original) = (
+        block.header.clone().unwrap(),
+        block::metadata(&block, SLOT_SIGNATURES),
+    );
+    rewrite_slot(&mut block, |slot| {
+        slot.signatures
+            .insert(0, signature_by_certificate(&slot.value, &header));
+    });
+    let proof = proving_signatures(&block, &bundle("ecdsa/blocks/bft-four.block"));
+    assert_eq!(proof.unwrap(), original.unwrap());
+}
+
+#[test]
+fn identifier_header_beside_signature_header_is_ignored_and_dropped() {
+    let mut block = block("ecdsa/chain/raft-three/o1-001.block");
+    let original = block::metadata(&block, SLOT_SIGNATURES).unwrap();
+    rewrite_slot(&mut block, |slot| {
+        slot.signatures[0].identifier_header = Bytes::from_static(&[0xff]);
+    });
+    assert_eq!(proving_signatures(&block, &raft_with_consenters(1)), Ok(original));
+}
+
+#[test]
+fn header_must_be_canonical_only_without_consenter_metadata() {
+    let (bundle, node) = (raft_with_consenters(1), first_node("OrdererMSP"));
+    let unknown_field = [0x78, 0x01];
+    for (metadata, suffix, counts) in [
+        ("", &[][..], true),
+        ("", &unknown_field, false),
+        ("m", &unknown_field, true),
+    ] {
+        let mut block = block("ecdsa/blocksigs/bft-three.block");
+        let value = block::orderer_metadata_value(BlockNumber::GENESIS, metadata.into());
+        let header = IdentifierHeader {
+            identifier: 1,
+            nonce: Bytes::new(),
+        };
+        let header = [&header.encode_to_vec(), suffix].concat();
+        let signed = block::signed_bytes(&value, &header, block.header.as_ref().unwrap());
+        let signature = MetadataSignature {
+            signature_header: Bytes::new(),
+            signature: node.sign(&signed).into(),
+            identifier_header: header.into(),
+        };
+        block::set_signatures(&mut block, BlockNumber::GENESIS, value, vec![signature]);
+        assert_eq!(
+            verify_signatures(&block, &bundle).is_ok(),
+            counts,
+            "{metadata:?}, {suffix:?}"
+        );
+    }
+}
+
+#[test]
+fn raft_block_without_surplus_signatures_keeps_its_encoding() {
+    let mut block = block("ecdsa/chain/raft-three/o1-001.block");
+    let unknown_field = [0x78, 0x01];
+    let slot = &mut block.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES];
+    *slot = [&slot[..], &unknown_field].concat().into();
+    let bytes = [&block.encode_to_vec()[..], &unknown_field].concat();
+    let received = SealedBlock::from_bytes(bytes.into()).unwrap();
+    let proof = proving_signatures(&block, &bundle("ecdsa/blocks/raft-three.block")).unwrap();
+    let stored = without_additions(&received, block, proof, false).unwrap();
+    assert_eq!(stored.bytes(), received.bytes());
 }
 
 proptest! {

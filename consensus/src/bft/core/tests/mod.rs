@@ -1,6 +1,7 @@
 //! Unit tests of the core, with a few in-memory members. Large-scale fault injection is left to the simulation.
 
 mod adversary;
+mod boundaries;
 mod configs;
 mod evidence;
 mod forging;
