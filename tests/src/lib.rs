@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`fixture`] | real processes to test against: binaries, folders, ports, identities, channels |
 //! | [`oracle`] | comparison of the responses to clients with the contents of the blocks |
+//! | [`history`] | timed histories of writers and readers, and their checker |
 //!
 //! The test suites are in `tests/tests`, and each suite lists its modules. Run a suite with `cargo suite NAME [WORD]`.
 //!
@@ -18,6 +19,7 @@
 //! | `compatibility` | consistency of the docs with the code: rules and their tests, crate dependencies, links, message texts |
 //! | `hsm` | nodes, `ordain` and agents with their keys in a token; needs `softhsm2` |
 //! | `root` | cut links, full disks, an installation; needs root |
+//! | `chaos` | clusters of real nodes under overlapping random faults; needs root |
 //! | `ethereum` | deposits and redemptions of ether, with a real Ethereum node; needs `anvil` |
 //! | `s3` | an archive on a real S3 server that fails in several ways; needs `weed` |
 //!
@@ -30,4 +32,5 @@
 #![warn(clippy::self_named_module_files)]
 
 pub mod fixture;
+pub mod history;
 pub mod oracle;

@@ -1,0 +1,178 @@
+//! A node's disk: ext4 on a loop device, which can fill up, lose power or be replaced.
+
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
+use tempfile::TempDir;
+use tests::fixture::cluster::check::TIMEOUT;
+
+/// The image is sparse, and filling the disk allocates no memory.
+const DISK_BYTES: u64 = 2 << 30;
+const BLOCK_BYTES: u64 = 4096;
+const LOOP_MAJOR: u32 = 7;
+
+/// `FS_IOC_SHUTDOWN` with the flag `NOLOGFLUSH` on the file system of stdin. The workspace forbids unsafe code, which
+/// an ioctl from Rust needs.
+const SHUTDOWN: &str = r#"ioctl(STDIN, 0x8004587d, my $flags = pack("L", 2)) or die $!"#;
+
+/// The kernel releases the loop device when the disk is unmounted, at the latest with the suite's mount namespace.
+pub(crate) struct Disk {
+    folder: TempDir,
+}
+
+impl Disk {
+    pub(crate) fn new() -> Self {
+        let folder = TempDir::new_in("/run").expect("a folder in the suite's tmpfs");
+        let disk = Self { folder };
+        for folder in [disk.root(), disk.archive()] {
+            fs::create_dir(folder).expect("a folder");
+        }
+        disk.format();
+        disk.mount();
+        disk
+    }
+
+    /// Returns the mount point.
+    pub(crate) fn root(&self) -> PathBuf {
+        self.folder.path().join("disk")
+    }
+
+    /// Returns a folder for the node's archive, which the disk's faults do not affect.
+    pub(crate) fn archive(&self) -> PathBuf {
+        self.folder.path().join("archive")
+    }
+
+    /// Allocates all free space.
+    pub(crate) fn fill(&self) {
+        let file = match File::options().append(true).create(true).open(self.filler()) {
+            Err(error) if error.kind() == std::io::ErrorKind::StorageFull => return,
+            opened => opened.expect("the filler file should open"),
+        };
+        let (mut offset, mut bytes) = (0, DISK_BYTES);
+        while bytes >= BLOCK_BYTES {
+            match fallocate(&file, FallocateFlags::empty(), offset, bytes) {
+                Ok(()) => offset += bytes,
+                Err(Errno::NOSPC) => bytes /= 2,
+                Err(error) => panic!("cannot fill the disk: {error}"),
+            }
+        }
+    }
+
+    /// Reverts [`fill`](Self::fill), unless a power failure or a wipe has already done so.
+    pub(crate) fn free(&self) {
+        if self.filler().exists() {
+            fs::remove_file(self.filler()).expect("the filler file should be removed");
+            self.open_root().sync_all().expect("the removal should be synced");
+        }
+    }
+
+    /// Discards all unsynced writes. No process may be using the disk.
+    pub(crate) fn lose_power(&self) {
+        let root = self.open_root();
+        let device = root.metadata().expect("the mount point's metadata").dev();
+        let parent = fs::metadata(self.folder.path()).expect("the folder's metadata");
+        assert!(
+            device != parent.dev() && rustix::fs::major(device) == LOOP_MAJOR,
+            "refusing to shut down a file system that is not the test's loop device"
+        );
+        run(Command::new("perl").args(["-e", SHUTDOWN]).stdin(root));
+        self.unmount();
+        self.mount();
+    }
+
+    /// Replaces the disk with an empty one. No process may be using the disk.
+    pub(crate) fn wipe(&self) {
+        self.unmount();
+        self.format();
+        self.mount();
+    }
+
+    fn image(&self) -> PathBuf {
+        self.folder.path().join("image")
+    }
+
+    fn filler(&self) -> PathBuf {
+        self.root().join("filler")
+    }
+
+    fn open_root(&self) -> File {
+        File::open(self.root()).expect("the mount point should open")
+    }
+
+    fn format(&self) {
+        // A new inode, because the previous loop device may not be released yet.
+        let image = tempfile::NamedTempFile::new_in(self.folder.path()).expect("an image file");
+        image.as_file().set_len(DISK_BYTES).expect("a sparse file");
+        image.persist(self.image()).expect("the image should be renamed");
+        let options = "-q -m 0 -b 4096 -N 65536 -J size=8 -E lazy_itable_init=0";
+        run(Command::new("mkfs.ext4")
+            .args(options.split(' '))
+            .arg(self.image()));
+    }
+
+    /// The options turn off the flushes that would hide a missing fsync.
+    fn mount(&self) {
+        let options = ["-t", "ext4", "-o", "loop,noauto_da_alloc,commit=300"];
+        run(Command::new("mount")
+            .args(options)
+            .arg(self.image())
+            .arg(self.root()));
+    }
+
+    /// Retries, because a child that another thread is spawning briefly holds copies of this process's open files.
+    fn unmount(&self) {
+        let started = Instant::now();
+        loop {
+            let unmounted = output(Command::new("umount").arg(self.root()));
+            if unmounted.status.success() {
+                return;
+            }
+            assert!(started.elapsed() < TIMEOUT, "cannot unmount: {unmounted:?}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("--lazy").arg(self.root()).output();
+    }
+}
+
+fn output(command: &mut Command) -> Output {
+    let output = command.output();
+    output.unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"))
+}
+
+fn run(command: &mut Command) {
+    let output = output(command);
+    assert!(output.status.success(), "{command:?} failed: {output:?}");
+}
+
+pub(crate) async fn power_failure_loses_only_unsynced_writes() {
+    let disk = Disk::new();
+    let [old, new] = ["old", "new"].map(|name| disk.root().join(name));
+    tokio::fs::write(&old, "synced").await.expect("a write");
+    rustix::fs::syncfs(disk.open_root()).expect("a sync");
+    let file = File::options().append(true).open(&old);
+    std::io::Write::write_all(&mut file.expect("the file"), b", unsynced").expect("a write");
+    fs::write(&new, "unsynced").expect("a write");
+    disk.lose_power();
+    assert_eq!(fs::read_to_string(&old).expect("the synced file"), "synced");
+    assert!(!new.exists());
+}
+
+pub(crate) async fn full_disk_rejects_writes_until_it_is_freed() {
+    let disk = Disk::new();
+    let write = || tokio::fs::write(disk.root().join("file"), [1; 8192]);
+    disk.fill();
+    let error = write().await.expect_err("the disk should be full");
+    assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
+    disk.free();
+    write().await.expect("the disk should have free space");
+}

@@ -1,0 +1,131 @@
+//! Generates the rounds of a run from a seed.
+
+use std::time::Duration;
+
+use rand::RngExt as _;
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+
+use crate::faults::{Fault, Kind, NODES};
+use crate::operator::Procedure;
+
+/// The period in which the faults of one round start.
+const ROUND_MILLIS: u64 = 8000;
+
+/// These faults may overlap in any way. Each occurs once before any of them repeats.
+const KINDS: [Kind; 10] = [
+    Kind::Kill,
+    Kind::Stop,
+    Kind::Pause,
+    Kind::PowerFailure,
+    Kind::Blackout,
+    Kind::BlockOutgoing,
+    Kind::BlockIncoming,
+    Kind::Partition,
+    Kind::FullDisk,
+    Kind::Prune,
+];
+
+/// Faults and one operator procedure, each with its offset from the start of the round.
+pub(crate) struct Round {
+    /// Sorted by offset.
+    pub(crate) faults: Vec<(Duration, Fault)>,
+    pub(crate) procedure: (Duration, Procedure),
+}
+
+pub(crate) struct Schedule {
+    rng: StdRng,
+    /// The consenters after the last generated round.
+    pub(crate) members: Vec<usize>,
+    members_min: usize,
+    /// The nodes that still run the old binary.
+    pub(crate) outdated: Vec<usize>,
+    /// The kinds that have not occurred since the last shuffle.
+    kinds: Vec<Kind>,
+    rounds: usize,
+}
+
+impl Schedule {
+    pub(crate) fn new(mut rng: StdRng, members: usize, has_upgrade: bool) -> Self {
+        let mut outdated: Vec<usize> = (0..NODES).filter(|_| has_upgrade).collect();
+        outdated.shuffle(&mut rng);
+        Self {
+            rng,
+            members: (0..members).collect(),
+            members_min: members,
+            outdated,
+            kinds: Vec::new(),
+            rounds: 0,
+        }
+    }
+
+    /// A round wipes at most one disk, which is within the fault models of Raft and BFT. Wipes wait for the end of the
+    /// upgrade, because release 0.1.0 does not detect every lost log.
+    pub(crate) fn next_round(&mut self) -> Round {
+        self.rounds += 1;
+        let count = self.rng.random_range(5..=10);
+        let mut faults: Vec<_> = (0..count).map(|_| self.random_fault()).collect();
+        let procedure = if self.outdated.is_empty() && self.rounds.is_multiple_of(2) {
+            let node = *self.members.choose(&mut self.rng).expect("a member");
+            let (offset, wipe) = self.fault(Kind::Wipe, node);
+            faults.push((offset, wipe));
+            (offset, Procedure::Rebuild(node))
+        } else {
+            (self.offset(), self.member_change())
+        };
+        if self.rng.random()
+            && let Some(node) = self.outdated.pop()
+        {
+            faults.push(self.fault(Kind::Upgrade, node));
+        }
+        faults.sort_by_key(|(offset, _)| *offset);
+        Round { faults, procedure }
+    }
+
+    fn member_change(&mut self) -> Procedure {
+        let is_allowed = |node: &usize| self.members.len() > self.members_min || !self.members.contains(node);
+        let allowed: Vec<usize> = (0..NODES).filter(is_allowed).collect();
+        let node = *allowed
+            .choose(&mut self.rng)
+            .expect("a spare or a surplus member");
+        if self.members.contains(&node) {
+            self.members.retain(|member| *member != node);
+            Procedure::Remove(node)
+        } else {
+            self.members.push(node);
+            Procedure::Add(node)
+        }
+    }
+
+    fn random_fault(&mut self) -> (Duration, Fault) {
+        if self.kinds.is_empty() {
+            self.kinds = KINDS.to_vec();
+            self.kinds.shuffle(&mut self.rng);
+        }
+        let kind = self.kinds.pop().expect("a kind");
+        let node = self.rng.random_range(0..NODES);
+        self.fault(kind, node)
+    }
+
+    fn fault(&mut self, kind: Kind, node: usize) -> (Duration, Fault) {
+        let mut peers: Vec<usize> = (0..NODES).filter(|peer| *peer != node).collect();
+        peers.shuffle(&mut self.rng);
+        peers.truncate(self.rng.random_range(1..=NODES));
+        // A long blackout would only suppress the other faults.
+        let millis_max = if kind == Kind::Blackout { 500 } else { 4000 };
+        let duration = Duration::from_millis(self.rng.random_range(0..millis_max));
+        (
+            self.offset(),
+            Fault {
+                kind,
+                node,
+                peers,
+                duration,
+            },
+        )
+    }
+
+    fn offset(&mut self) -> Duration {
+        Duration::from_millis(self.rng.random_range(0..ROUND_MILLIS))
+    }
+}
