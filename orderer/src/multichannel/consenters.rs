@@ -34,7 +34,14 @@ pub struct NodeConsenters {
 impl NodeConsenters {
     /// Opens the consenters' logs. If a log cannot be opened, only the channels that need it are affected. Chains stay
     /// idle until `serving` is true.
-    pub fn open(config: &Config, metrics: &Metrics, serving: watch::Receiver<bool>) -> Self {
+    ///
+    /// # Errors
+    /// Fails if the log needs space on a full disk. Safe to retry.
+    pub fn open(
+        config: &Config,
+        metrics: &Metrics,
+        serving: watch::Receiver<bool>,
+    ) -> Result<Self, OpenLogError> {
         let consensus = &config.consensus;
         let open = || EngineLog::open(&consensus.wal_dir, &consensus.snap_dir);
         let mut log_needs_restart = Arc::default();
@@ -43,6 +50,7 @@ impl NodeConsenters {
                 log_needs_restart = log.needs_restart();
                 Arc::new(TimedLog::new(Arc::new(log), metrics))
             }
+            Err(error) if error.is_disk_full() => return Err(error.into()),
             Err(error) => {
                 tracing::error!(target: LOGGER, "the raft log is unusable, so no raft channel will start: {error}");
                 Arc::new(BrokenLog(error))
@@ -54,10 +62,10 @@ impl NodeConsenters {
             eviction_suspicion: consensus.eviction_suspicion,
             leader_wait: config.general.leader_wait,
         });
-        Self {
+        Ok(Self {
             table: consenters(Some(raft)),
             log_needs_restart,
-        }
+        })
     }
 }
 

@@ -62,6 +62,7 @@ use crate::LOGGER;
 use crate::config::{Config, MetricsProvider};
 use crate::metrics::Metrics;
 use crate::multichannel::NodeContext;
+use crate::multichannel::consenters::OpenLogError;
 use crate::multichannel::manager::OpenError;
 use crate::tls::TlsError;
 use foreign::ForeignError;
@@ -81,7 +82,7 @@ const WRITERS_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long startup waits for an unreachable HSM. Long enough that systemd's restart limit is never reached.
 const HSM_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
 /// The first and the longest delay between attempts. Cloud HSMs count each attempt against a quota.
-const HSM_RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+const START_RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 
 /// Why the node does not start, or stops without a signal.
 #[derive(Debug, thiserror::Error)]
@@ -96,6 +97,9 @@ pub enum RunError {
     Task(TaskFailure),
     #[error("FileLedger.Location: {0}")]
     Manager(#[from] OpenError),
+    /// The raft log cannot be opened until its disk has free space.
+    #[error("Consensus.WALDir: {0}")]
+    LogDiskFull(#[source] OpenLogError),
     #[error("FileLedger.Archive: {0}")]
     Archive(archive::OpenError),
     /// A folder belongs to a Fabric orderer.
@@ -148,7 +152,7 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
             let metrics = Arc::clone(&metrics);
             operations.expose(Arc::new(move || metrics.render()));
         }
-        let Some(node) = prepare_when_hsm_is_reachable(config, &metrics, &mut signals).await? else {
+        let Some(node) = prepare_with_retries(config, &metrics, &mut signals).await? else {
             return Ok((Weak::new(), operations, None));
         };
         operations.serving(&node);
@@ -174,24 +178,27 @@ pub fn run(config: &Config, loggers: Arc<dyn Loggers>) -> Result<(), RunError> {
     failure.map_or(Ok(()), |failure| Err(RunError::Task(failure)))
 }
 
-/// Returns `None` if a signal interrupts the wait.
-async fn prepare_when_hsm_is_reachable(
+/// Waits for an unreachable HSM, and for free space for the raft log. Returns `None` if a signal interrupts the wait.
+async fn prepare_with_retries(
     config: &Config,
     metrics: &Arc<Metrics>,
     signals: &mut Signals,
 ) -> Result<Option<Node>, RunError> {
-    let (began, (mut delay, delay_max)) = (Instant::now(), HSM_RETRY_DELAYS);
+    let (began, (mut delay, delay_max)) = (Instant::now(), START_RETRY_DELAYS);
     loop {
         match Node::prepare(config, Arc::clone(metrics)).await {
             Err(error) if error.is_hsm_outage() && began.elapsed() < HSM_WAIT_TIMEOUT => {
                 tracing::warn!(target: LOGGER, "waiting for the HSM, next attempt in {delay:?}: {error}");
-                if tokio::time::timeout(delay, signals.ended()).await.is_ok() {
-                    return Ok(None);
-                }
-                delay = delay_max.min(2 * delay);
+            }
+            Err(error @ RunError::LogDiskFull(_)) => {
+                tracing::warn!(target: LOGGER, "waiting for free disk space, next attempt in {delay:?}: {error}");
             }
             prepared => return prepared.map(Some),
         }
+        if tokio::time::timeout(delay, signals.ended()).await.is_ok() {
+            return Ok(None);
+        }
+        delay = delay_max.min(2 * delay);
     }
 }
 

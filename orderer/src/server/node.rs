@@ -99,7 +99,7 @@ impl Node {
         let NodeConsenters {
             table,
             log_needs_restart,
-        } = NodeConsenters::open(config, &metrics, serving.subscribe());
+        } = NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogDiskFull)?;
         let consenters = Arc::new(table);
         let puller = Arc::new(puller.among(Arc::clone(&consenters)));
         let network = PeerNetwork {

@@ -193,6 +193,22 @@ pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
     all_agree(&cluster, &oracle, load).await;
 }
 
+/// Opening the log writes the headers of files that are new, or that a power failure has left empty.
+pub(crate) async fn node_started_on_full_log_disk_orders_once_space_is_freed() {
+    let mut cluster = Cluster::new(&ClusterSpec::of(1));
+    let member = &mut cluster.members[0];
+    member.node.set_variable("ORDERER_GENERAL_DISKGUARD_MINFREE", "0");
+    mount_small(&member.wal_folder(), "16m");
+    let filler = member.wal_folder().join("filler");
+    fill(&filler);
+    member.node.launch();
+    member.node.wait_for("StorageFull", TIMEOUT);
+    fs::remove_file(&filler).expect("removed");
+    member.node.wait_until_ready();
+    cluster.join(&[0]).await;
+    cluster.assert_converged(&[0], &oracle()).await;
+}
+
 /// Consumes all free space, until the file is removed.
 fn fill(file: &Path) {
     let mut out = File::create(file).expect("a file");

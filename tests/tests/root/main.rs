@@ -49,6 +49,7 @@ fn main() -> ExitCode {
         full_disk::leader_low_on_space_is_replaced_and_later_recovers,
         full_disk::leader_with_suddenly_full_disks_blocks_nobody,
         full_disk::full_disk_pauses_intake_until_space_is_freed,
+        full_disk::node_started_on_full_log_disk_orders_once_space_is_freed,
         install::page_commands_install_run_and_stop_a_node,
         install::package::package_runs_quickstart_in_isolation,
     ])
