@@ -114,7 +114,7 @@ impl World<Raft> {
         self.nodes[node].disk_generation == 0
     }
 
-    /// Returns the members of the newest config, followed by those of the previous config if Raft may still use them.
+    /// Returns the members of the newest config, followed by the members of the previous config if Raft may still use them.
     pub(super) fn active_memberships(&self) -> Vec<Membership> {
         let chain = &self.invariants.no_fork;
         let Some(tip) = chain.chain().last() else {

@@ -144,12 +144,14 @@ impl World<Raft> {
         Ok(())
     }
 
-    /// Takes the next step in removing a member that has lost its log and adding it again.
+    /// Takes the next step in removing a member that has lost its log and adding it again. Removals come first, because
+    /// an addition is refused while too many of the listed members are not voting.
     pub(super) fn replace_lost_member(&mut self) -> SimResult {
-        let Some((&node, &lost_id)) = self.protocol.lost_logs.first_key_value() else {
+        let members = self.members();
+        let lost = self.protocol.lost_logs.iter();
+        let Some((&node, &lost_id)) = lost.min_by_key(|(node, _)| !members.contains(node)) else {
             return Ok(());
         };
-        let members = self.members();
         if members.contains(&node) && self.member_of(node).is_some_and(|member| member.id > lost_id) {
             self.protocol.lost_logs.remove(&node);
             return Ok(());
