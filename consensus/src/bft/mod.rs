@@ -20,7 +20,7 @@
 //! | [`request`] | [`Request`]: a pending envelope and its identity |
 //! | [`validator`], `members` | [`BftValidator`]: the consenter's part of a config, and the members in it |
 //! | [`consenter`] | [`BftConsenter`]: creates the chains of a node |
-//! | `opening` | loads the initial state of a chain |
+//! | [`opening`] | loads the initial state of a chain |
 //! | [`ledger_only`] | the vote history in a log; logs of stopped nodes |
 //! | `reach` | detects lost votes from the member's own block signatures |
 //! | `chain`, `inbox`, `ordered` | the [`Chain`](crate::Chain) handle of a driver, and their shared state |
@@ -37,7 +37,7 @@ mod inbox;
 pub mod ledger_only;
 mod members;
 mod notices;
-mod opening;
+pub mod opening;
 pub mod options;
 mod ordered;
 pub mod proposal;

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use configtx::Bundle;
@@ -14,7 +15,7 @@ use configtx::bundle::BundleError;
 use configtx::consensus_metadata::{BFT, ConsensusMetadataError, Consenters, consenters_of};
 use protos::block::{MetadataError, header_hash, is_config_block, last_config};
 use protos::wire::common::Block;
-use protos::{BlockNumber, ConsenterId};
+use protos::{BlockNumber, ChannelId, ConsenterId, Height};
 
 use super::core::{Start, Tip};
 use super::ledger_only::{
@@ -27,17 +28,48 @@ use crate::chain::Submission;
 use crate::consenter::HandleChainError;
 use crate::member::Member;
 use crate::requirements::HistoryWindow;
-use crate::support::{ConsenterSupport, read_block};
+use crate::support::{BlockReadError, ConsenterSupport, Keys};
 use crate::wal::{EnvelopeState, LogError, LogState, LogWrite, SavedEnvelopes, Wal};
 
 /// Time limit for ordering accepted envelopes during a shutdown, if other members can continue.
 const HALT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The read-only part of [`ConsenterSupport`], whose documentation applies to these methods.
+pub trait StoredChannel: Keys {
+    fn channel(&self) -> &ChannelId;
+    fn bundle(&self) -> Arc<Bundle>;
+    fn ledger_height(&self) -> Height;
+    fn stored_block(&self, number: BlockNumber) -> Result<Option<Block>, String>;
+    fn own_index(&self, members: &[Member]) -> Option<usize>;
+}
+
+impl StoredChannel for dyn ConsenterSupport + '_ {
+    fn channel(&self) -> &ChannelId {
+        self.channel_id()
+    }
+
+    fn bundle(&self) -> Arc<Bundle> {
+        self.config()
+    }
+
+    fn ledger_height(&self) -> Height {
+        self.height()
+    }
+
+    fn stored_block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
+        self.block(number)
+    }
+
+    fn own_index(&self, members: &[Member]) -> Option<usize> {
+        self.own_place(members)
+    }
+}
+
 /// The initial state of a chain.
-pub(super) struct InitialState {
-    pub(super) start: Start,
+pub struct InitialState {
+    pub start: Start,
     /// Written together with the first record, if the log does not belong to this member yet.
-    pub(super) new_log: Option<LogWrite>,
+    pub new_log: Option<LogWrite>,
 }
 
 /// Loads the initial state of a chain. `seed` must be unique for each chain. Performs blocking I/O.
@@ -46,11 +78,26 @@ pub(super) fn open(
     log: &dyn Wal,
     seed: u64,
 ) -> Result<InitialState, HandleChainError> {
+    let channel = support.channel_id();
+    let load = || log.load(channel);
+    // If this write fails, the next start finds the same evidence.
+    let mark = |write| drop(log.write(&[(channel.clone(), write)]));
+    initial_state(support, load, mark, seed)
+}
+
+/// Derives the initial state from the ledger and from the log that `load` returns. Calls `mark` with the write that marks
+/// the log as incomplete, if the ledger proves that.
+pub fn initial_state(
+    support: &(impl StoredChannel + ?Sized),
+    load: impl FnOnce() -> Result<LogState, LogError>,
+    mark: impl FnOnce(LogWrite),
+    seed: u64,
+) -> Result<InitialState, HandleChainError> {
     let newest = newest_block(support)?;
     let config = current_config(support)?;
     let id = config.own_id.ok_or(HandleChainError::NotMember)?;
     let tip = tip_of(&newest, &config)?;
-    let found = log.load(support.channel_id()).map_err(OpenError::Log)?;
+    let found = load().map_err(OpenError::Log)?;
     let newest_blocks = newest_blocks(support);
     let kept = kept(&found);
     let has_lost_votes = config.members.len() > 1
@@ -60,8 +107,7 @@ pub(super) fn open(
             })
         });
     if has_lost_votes {
-        // If this write fails, the next start finds the same evidence.
-        let _ = log.write(&[(support.channel_id().clone(), mark_incomplete(id))]);
+        mark(mark_incomplete(id));
     }
     let may_have_forgotten = match kept {
         VoteHistory::Records(_) | VoteHistory::OtherType => has_lost_votes,
@@ -101,8 +147,17 @@ fn new_log(found: &LogState, kept: &VoteHistory, id: ConsenterId) -> Option<LogW
     })
 }
 
+/// Adds `new_log` to the first write that has records. A silent member writes no records, and must remain silent after a
+/// restart.
+pub fn claim_log(new_log: &mut Option<LogWrite>, write: &mut LogWrite) {
+    if let Some(new_log) = new_log.take_if(|_| !write.entries.is_empty()) {
+        write.resets |= new_log.resets;
+        write.identity = new_log.identity;
+    }
+}
+
 /// Whether this node was already a member when the last block was decided.
-fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<bool, OpenError> {
+fn was_member_before(support: &(impl StoredChannel + ?Sized), newest: &Block) -> Result<bool, OpenError> {
     if !is_config_block(newest) {
         return Ok(true);
     }
@@ -113,23 +168,23 @@ fn was_member_before(support: &dyn ConsenterSupport, newest: &Block) -> Result<b
     let config = Bundle::from_block(&read(support, newest_config(&before)?)?)?;
     let index = match consenters_of(config.orderer())? {
         Consenters::Solo => None,
-        Consenters::Raft(consenters) => support.own_place(&Member::from_raft_entries(&consenters)),
-        Consenters::Bft(_) => support.own_place(&Member::listed(&config)),
+        Consenters::Raft(consenters) => support.own_index(&Member::from_raft_entries(&consenters)),
+        Consenters::Bft(_) => support.own_index(&Member::listed(&config)),
     };
     Ok(index.is_some())
 }
 
 /// Returns the recent blocks whose requests the core remembers.
-fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
+fn newest_blocks(support: &(impl StoredChannel + ?Sized)) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut window = HistoryWindow::default();
-    for number in (1..support.height().0).rev() {
-        let block = match support.block(BlockNumber(number)) {
+    for number in (1..support.ledger_height().0).rev() {
+        let block = match support.stored_block(BlockNumber(number)) {
             Ok(Some(block)) => block,
             // The block was pruned before the channel used BFT, or by a version that did not keep these blocks.
             Ok(None) => {
                 tracing::warn!(
-                    channel = %support.channel_id(),
+                    channel = %support.channel(),
                     "Block [{number}] was pruned and is not archived: envelopes in this or earlier blocks \
                      may be ordered again if a client resubmits them"
                 );
@@ -150,7 +205,7 @@ fn newest_blocks(support: &dyn ConsenterSupport) -> Vec<Block> {
 
 /// Returns the accepted envelopes of the previous run that are not yet in a block. Other members may have ordered some
 /// of them in the meantime, so all of them are dropped if a block cannot be searched.
-fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request> {
+fn waiting(support: &(impl StoredChannel + ?Sized), left: SavedEnvelopes) -> Vec<Request> {
     let mut waiting = BTreeMap::new();
     for (index, one) in left.envelopes.into_iter().enumerate() {
         let submission = Submission {
@@ -165,15 +220,15 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request>
             waiting.insert(request.id, (index, request));
         }
     }
-    for number in left.seen.next().0..support.height().0 {
+    for number in left.seen.next().0..support.ledger_height().0 {
         if waiting.is_empty() {
             break;
         }
-        let data = match read_block(support, BlockNumber(number)) {
+        let data = match read(support, BlockNumber(number)) {
             Ok(block) => block.data,
             Err(reason) => {
                 tracing::warn!(
-                    channel = %support.channel_id(),
+                    channel = %support.channel(),
                     "Abandoned {} accepted envelopes because this node cannot check whether they were \
                      already ordered: {reason}",
                     waiting.len()
@@ -194,7 +249,7 @@ fn waiting(support: &dyn ConsenterSupport, left: SavedEnvelopes) -> Vec<Request>
 
 /// Why a BFT chain cannot use the ledger, the current config or the log.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum OpenError {
+pub enum OpenError {
     #[error("the channel's consensus type is {0}")]
     OtherType(String),
     #[error("the ledger is empty")]
@@ -225,8 +280,8 @@ impl From<OpenError> for HandleChainError {
 }
 
 /// Returns the current config in the form that the core uses.
-pub(super) fn current_config(support: &dyn ConsenterSupport) -> Result<BftConfig, OpenError> {
-    let bundle = support.config();
+pub fn current_config(support: &(impl StoredChannel + ?Sized)) -> Result<BftConfig, OpenError> {
+    let bundle = support.bundle();
     let kind = &bundle.orderer().consensus_type.kind;
     if kind != BFT {
         return Err(OpenError::OtherType(kind.clone()));
@@ -234,12 +289,12 @@ pub(super) fn current_config(support: &dyn ConsenterSupport) -> Result<BftConfig
     let last_config = newest_config(&newest_block(support)?)?;
     consenters_of(bundle.orderer())?; // fails if the config lists no consenters
     let members = Member::listed(&bundle);
-    let own = support.own_place(&members).map(|index| members[index].id);
+    let own = support.own_index(&members).map(|index| members[index].id);
     Ok(BftConfig::new(&bundle, last_config, members, own)?)
 }
 
 /// Returns the ledger's tip. `config` is the active config after that block.
-pub(super) fn tip(support: &dyn ConsenterSupport, config: &BftConfig) -> Result<Tip, OpenError> {
+pub fn tip(support: &(impl StoredChannel + ?Sized), config: &BftConfig) -> Result<Tip, OpenError> {
     tip_of(&newest_block(support)?, config)
 }
 
@@ -254,12 +309,17 @@ fn tip_of(newest: &Block, config: &BftConfig) -> Result<Tip, OpenError> {
     })
 }
 
-fn newest_block(support: &dyn ConsenterSupport) -> Result<Block, OpenError> {
-    read(support, support.height().tip().ok_or(OpenError::EmptyLedger)?)
+fn newest_block(support: &(impl StoredChannel + ?Sized)) -> Result<Block, OpenError> {
+    read(
+        support,
+        support.ledger_height().tip().ok_or(OpenError::EmptyLedger)?,
+    )
 }
 
-fn read(support: &dyn ConsenterSupport, number: BlockNumber) -> Result<Block, OpenError> {
-    read_block(support, number).map_err(|error| OpenError::Read(error.into()))
+fn read(support: &(impl StoredChannel + ?Sized), number: BlockNumber) -> Result<Block, OpenError> {
+    let found = support.stored_block(number).map_err(BlockReadError::Unreadable);
+    let block = found.and_then(|block| block.ok_or(BlockReadError::Missing(number)));
+    block.map_err(|error| OpenError::Read(error.into()))
 }
 
 fn number_of(block: &Block) -> BlockNumber {

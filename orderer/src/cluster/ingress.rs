@@ -41,6 +41,11 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 const MEMBER_BUDGET_BYTES: u32 = 64 << 20;
 /// Upper bound of the bytes that a stream adds around a consensus message.
 const FRAMING_BYTES: usize = 64;
+
+/// Returns the size limit for a message on a stream, given the node's limit and the largest message of the chain.
+pub fn receive_limit(node_bytes_max: usize, chain_bytes_max: usize) -> usize {
+    node_bytes_max.max(chain_bytes_max.saturating_add(FRAMING_BYTES))
+}
 /// Minimum interval between log lines for the same rejection. Keep it short: tools may wait for the line after each
 /// start of a removed node (`docs/spec/dropin.md` §2).
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -328,7 +333,7 @@ impl Stream {
         let caller = self.step.cluster.directory.caller(channel, &self.key).ok();
         let chain = caller.and_then(|(channel, _)| self.step.receivers.chain(&channel));
         let needed = chain.map_or(0, |chain| chain.message_bytes_max());
-        self.step.recv_bytes_max.max(needed.saturating_add(FRAMING_BYTES))
+        receive_limit(self.step.recv_bytes_max, needed)
     }
 
     /// Forwards a batch. A missing leader is reported only after the last message.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Driver;
 use crate::batch_timer::BatchTimer;
 use crate::bft::core::{Action, Event, Notice};
-use crate::bft::opening::{OpenError, current_config};
+use crate::bft::opening::{OpenError, claim_log, current_config};
 use crate::chain::ChainFailure;
 use crate::lifecycle::DriverExit;
 use crate::meter::BftStep;
@@ -62,13 +62,7 @@ impl Driver {
     }
 
     fn persist(&mut self, number: u64, mut write: LogWrite) {
-        // Only a write with records initializes the log: a silent member writes no records, and must remain silent
-        // after a restart.
-        let is_record = !write.entries.is_empty();
-        if let Some(new_log) = self.new_log.take_if(|_| is_record) {
-            write.resets |= new_log.resets;
-            write.identity = new_log.identity;
-        }
+        claim_log(&mut self.new_log, &mut write);
         self.proposed_at.get_or_insert_with(Instant::now);
         self.io.stopwatch.write_began(number, std::iter::empty(), false);
         self.io.write_log(number, write);

@@ -29,7 +29,10 @@ use tonic::{Request, Status, Streaming};
 use crate::connection::{Connection, describe};
 
 pub use group::BroadcastGroup;
+// Not part of the API: exported for the simulation.
 pub(crate) use group::TOO_FEW;
+#[doc(hidden)]
+pub use group::Tally;
 
 const PATH: &str = "/orderer.AtomicBroadcast/Broadcast";
 /// Request metadata that chooses the acknowledgement level of a stream.

@@ -23,11 +23,11 @@ use protos::wire::common::Status;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::{Acknowledge, BroadcastAnswers, BroadcastOptions, BroadcastSender, relay};
+use super::{BroadcastAnswers, BroadcastOptions, BroadcastSender, relay};
 use crate::connection::{ConnectError, Connection, Target};
 use backlog::Backlog;
 use member::{DeliveryState, Member, Vote};
-use tally::Tally;
+pub use tally::Tally;
 
 /// Prefix of the rejection of an envelope that was not sent to any orderer.
 pub(crate) const TOO_FEW: &str = "too few orderers can be reached";
@@ -84,16 +84,13 @@ impl BroadcastGroup {
     /// Opens a stream to all orderers of a channel with `consenters` members. An envelope is acknowledged once a quorum
     /// has it, including orderers that already had it, and rejected once more than f orderers reject it.
     ///
-    /// At level [`Committed`](Acknowledge::Committed), more than f orderers must respond, regardless of the group's
+    /// At level [`Committed`](super::Acknowledge::Committed), more than f orderers must respond, regardless of the group's
     /// size. Otherwise the outcome is reported as unknown. [`Client::bft_broadcast`](crate::Client::bft_broadcast)
     /// waits for the block instead.
     ///
     /// Must be called within a tokio runtime, which drives the stream.
     pub fn open(&self, consenters: usize, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
-        let mut tally = Tally::new(self.0.len(), consenters);
-        if options.acknowledge == Some(Acknowledge::Committed) {
-            tally.require(bft::faulty_max(consenters) + 1);
-        }
+        let tally = Tally::for_level(self.0.len(), consenters, options.acknowledge);
         self.open_with(tally, options)
     }
 

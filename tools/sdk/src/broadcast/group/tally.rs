@@ -7,7 +7,7 @@ use protos::wire::common::Status;
 use protos::wire::orderer::BroadcastResponse;
 
 use super::TOO_FEW;
-use crate::broadcast::OUTCOME_UNKNOWN;
+use crate::broadcast::{Acknowledge, OUTCOME_UNKNOWN};
 
 /// The reason why an orderer is not counted as having the envelope.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,7 +22,7 @@ pub(super) enum Objection {
 
 /// Decides the responses to a stream's envelopes, in order.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub struct Tally {
     orderers: usize,
     /// The number of orderers that must accept an envelope.
     needed: usize,
@@ -67,6 +67,15 @@ impl Tally {
         }
     }
 
+    /// Like `new`, but level `Committed` also needs more than f orderers, regardless of the group's size.
+    pub fn for_level(orderers: usize, consenters: usize, level: Option<Acknowledge>) -> Self {
+        let mut tally = Self::new(orderers, consenters);
+        if level == Some(Acknowledge::Committed) {
+            tally.require(bft::faulty_max(consenters) + 1);
+        }
+        tally
+    }
+
     /// Raises the number of orderers that must accept an envelope, possibly above the group's size.
     pub(super) fn require(&mut self, needed: usize) {
         self.needed = self.needed.max(needed);
@@ -82,7 +91,7 @@ impl Tally {
     }
 
     /// Adds the next envelope.
-    pub(super) fn add(&mut self) {
+    pub fn add(&mut self) {
         self.open.push_back(Votes::default());
     }
 
@@ -96,7 +105,7 @@ impl Tally {
     }
 
     /// Records that an orderer has the envelope at `index`, replacing any earlier objection.
-    pub(super) fn accept(&mut self, orderer: usize, index: u64) {
+    pub fn accept(&mut self, orderer: usize, index: u64) {
         if let Some(votes) = self.votes(index) {
             votes.objections.retain(|(of, _)| *of != orderer);
             votes.accepted += 1;
@@ -117,7 +126,7 @@ impl Tally {
     }
 
     /// Returns the response for the oldest pending envelope, if it is decided.
-    pub(super) fn next_answer(&mut self) -> Option<BroadcastResponse> {
+    pub fn next_answer(&mut self) -> Option<BroadcastResponse> {
         let answer = self.decide(self.open.front()?)?;
         self.open.pop_front();
         self.first += 1;
