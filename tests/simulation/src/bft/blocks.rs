@@ -1,24 +1,43 @@
 //! Writes decided blocks, and fetches blocks for followers and lagging members.
-//!
-//! Byzantine nodes withhold blocks but do not forge them, because real nodes verify fetched blocks outside the core.
 
 use std::sync::Arc;
 
 use consensus::bft::core::Event;
+use consensus::bft::opening::{current_config, tip};
 use protos::block::is_config_block;
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 
 use super::config::Rules;
-use super::node::Ledger;
+use super::node::{Channel, Ledger};
 use super::{Bft, NODES};
-use crate::kernel::{Micros, Run, SimResult, World, block_number};
+use crate::kernel::{Micros, Run, SimResult, World, block_number, violation};
 
 const FOLLOW_INTERVAL: Micros = Micros::millis(300);
 
 impl World<Bft> {
     pub(super) fn ledger(&self, node: usize) -> &Ledger {
         &self.nodes[node].state.ledger
+    }
+
+    /// Returns the channel of a running node.
+    pub(super) fn channel(&self, node: usize) -> Channel<'_> {
+        Channel {
+            ledger: self.ledger(node),
+            checks: self.state_of(node).expect("a running process"),
+        }
+    }
+
+    /// Returns the lowest synced height among the honest nodes that were ever started.
+    pub(super) fn lowest_honest_height(&self) -> u64 {
+        let started = self
+            .nodes
+            .iter()
+            .filter(|node| !node.is_byzantine && node.runs > 0);
+        started
+            .map(|node| node.state.ledger.synced().0)
+            .min()
+            .unwrap_or(0)
     }
 
     pub(super) fn write_block(&mut self, run: Run, number: BlockNumber, block: Block) -> SimResult {
@@ -45,7 +64,7 @@ impl World<Bft> {
         }
         let rules = ledger.current_rules()?;
         ledger.append(Arc::clone(block));
-        self.check_written(run, block, rules, is_decided)
+        self.check_written(run, block, &rules, is_decided)
     }
 
     fn report_written_block(&mut self, run: Run) -> SimResult {
@@ -56,9 +75,9 @@ impl World<Bft> {
             return Ok(());
         };
         let event = match self.sync_ledger(run)? {
-            Some(rules) => Event::ConfigApplied {
+            Some(_) => Event::ConfigApplied {
                 number,
-                config: rules.core_config(run.node),
+                config: current_config(&self.channel(run.node)).map_err(violation)?,
             },
             None => Event::Written { number },
         };
@@ -78,7 +97,7 @@ impl World<Bft> {
         else {
             return Ok(None);
         };
-        let rules = Arc::new(Rules::read(config)?);
+        let rules = self.protocol.cache.rules(config)?;
         self.state(run).set_rules(Arc::clone(&rules));
         Ok(Some(rules))
     }
@@ -87,7 +106,8 @@ impl World<Bft> {
         if self.member(run).is_none() {
             return Ok(());
         }
-        for block in self.fetch_blocks(run.node) {
+        let mut sources = self.sources(run.node);
+        while let Some(block) = self.fetch_block(run.node, &mut sources)? {
             self.append_block(run, &block, false)?;
             self.protocol.invariants.one_vote.fetched(run.node, &block);
             let block = Arc::unwrap_or_clone(block);
@@ -97,8 +117,10 @@ impl World<Bft> {
             }
         }
         self.sync_ledger(run)?;
-        let rules = Arc::clone(self.state(run).rules());
-        let (tip, config) = (self.ledger(run.node).tip(&rules)?, rules.core_config(run.node));
+        let channel = self.channel(run.node);
+        let unusable = |error| format!("node {} cannot use its fetched blocks: {error}", run.node);
+        let config = current_config(&channel).map_err(unusable)?;
+        let tip = tip(&channel, &config).map_err(unusable)?;
         self.step(run, Event::CaughtUp { tip, config })
     }
 
@@ -107,11 +129,12 @@ impl World<Bft> {
         if self.member(run).is_some() {
             return Ok(());
         }
-        for block in self.fetch_blocks(run.node) {
+        let mut sources = self.sources(run.node);
+        while let Some(block) = self.fetch_block(run.node, &mut sources)? {
             self.append_block(run, &block, false)?;
             if self
                 .sync_ledger(run)?
-                .is_some_and(|rules| rules.id_of(run.node).is_some())
+                .is_some_and(|rules| rules.entry_of(run.node).is_some())
             {
                 return self.start_chain(run);
             }
@@ -120,24 +143,44 @@ impl World<Bft> {
         Ok(())
     }
 
-    /// Returns the blocks that `node` is missing, from the reachable node that offers the most.
-    fn fetch_blocks(&mut self, node: usize) -> Vec<Arc<Block>> {
-        let own = self.ledger(node).height().0;
-        let mut best = (own, node);
-        for other in 0..NODES {
-            if other != node && self.run_of(other).is_some() && self.reaches(node, other) {
-                let mut offered = self.ledger(other).synced().0;
-                if self.nodes[other].is_byzantine {
-                    offered = self.rng.between(0, offered);
+    /// Returns the nodes from which `node` can fetch blocks, in random order.
+    fn sources(&mut self, node: usize) -> Vec<usize> {
+        let mut sources = self.rng.permutation(NODES);
+        sources.retain(|other| *other != node && self.run_of(*other).is_some() && self.reaches(node, *other));
+        sources
+    }
+
+    /// Returns the next verified block for `node`. Drops the sources that do not serve it.
+    fn fetch_block(&mut self, node: usize, sources: &mut Vec<usize>) -> SimResult<Option<Arc<Block>>> {
+        let number = self.ledger(node).height().next_number();
+        while let Some(&source) = sources.last() {
+            if let Some(served) = self.serve(source, number) {
+                match self
+                    .protocol
+                    .cache
+                    .verify_fetched(self.ledger(node).verifier()?, &served)
+                {
+                    Ok(block) => return Ok(Some(block)),
+                    Err(error) if self.nodes[source].is_byzantine => {
+                        self.log(node, || format!("refuses a block from n{source}: {error}"));
+                    }
+                    Err(error) => {
+                        return Err(format!(
+                            "node {node} refuses a block of honest node {source}: {error}"
+                        ));
+                    }
                 }
-                best = best.max((offered, other));
             }
+            sources.pop();
         }
-        let (height, source) = best;
-        let blocks = self.ledger(source).blocks_from(own);
-        blocks
-            .take_while(|block| block_number(block).0 < height)
-            .cloned()
-            .collect()
+        Ok(None)
+    }
+
+    /// Returns a node's response to a request for a block.
+    pub(super) fn serve(&mut self, source: usize, number: BlockNumber) -> Option<Arc<Block>> {
+        if self.nodes[source].is_byzantine {
+            return self.forge_block(number).map(Arc::new);
+        }
+        self.ledger(source).read(number).cloned()
     }
 }

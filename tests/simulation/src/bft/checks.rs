@@ -1,8 +1,5 @@
 //! A node's validation against its current config, and its signatures.
-//!
-//! A signature is a hash of signer and message. The adversary never computes one for another signer.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,17 +7,21 @@ use bytes::Bytes;
 use consensus::member::MemberIdentity;
 use consensus::support::Keys;
 use consensus::{Members, Revalidate, RevalidateError, Submission, SubmissionKind};
-use prost::Message as _;
+use orderer::processor::config_update::last_update;
 use protos::envelope::{Opened, header_type};
-use protos::wire::common::{ConfigEnvelope, Envelope as WireEnvelope, HeaderType};
+use protos::wire::common::HeaderType;
 use protos::{ConfigSeq, Envelope};
 
-use super::config::{Rules, certificate};
+use super::cache::Cache;
+use super::config::{Rules, envelope};
+use super::keys::Key;
 use crate::kernel::{Material, violation};
 
 pub struct Checks {
-    node: usize,
+    /// The key that the current config lists for this node.
+    pub(super) key: Key,
     rules: Arc<Rules>,
+    cache: Arc<Cache>,
     nonce: AtomicU64,
     /// Enables a planted bug.
     pub(super) accepts_any_signature: bool,
@@ -28,10 +29,13 @@ pub struct Checks {
 
 impl Checks {
     /// `run` keeps the nonces of different runs distinct.
-    pub(super) fn new(node: usize, rules: Arc<Rules>, run: u64) -> Self {
+    pub(super) fn new(node: usize, rules: Arc<Rules>, cache: Arc<Cache>, run: u64) -> Self {
         Self {
-            node,
+            key: rules
+                .entry_of(node)
+                .map_or(Key { node, generation: 0 }, |entry| entry.key),
             rules,
+            cache,
             nonce: AtomicU64::new(run << 32),
             accepts_any_signature: false,
         }
@@ -42,14 +46,26 @@ impl Checks {
     }
 
     pub(super) fn set_rules(&mut self, rules: Arc<Rules>) {
+        self.key = rules.entry_of(self.key.node).map_or(self.key, |entry| entry.key);
         self.rules = rules;
     }
 
     /// Builds the CONFIG envelope for a config update.
-    pub(super) fn propose(&self, update: &WireEnvelope) -> Result<Submission, String> {
+    pub(super) fn propose(&self, update: &Bytes) -> Result<Submission, String> {
         let nonce = self.nonce.fetch_add(1, Ordering::Relaxed);
+        let (data, creator) = (
+            self.cache.next_config(&self.rules, update)?,
+            format!("node {}", self.key.node),
+        );
+        let entry = envelope(
+            HeaderType::Config,
+            Material::get().channel.as_str(),
+            &creator,
+            nonce,
+            data,
+        );
         Ok(Submission {
-            envelope: self.rules.propose(update, self.node, nonce)?,
+            envelope: Envelope::from_received(entry).map_err(violation)?,
             kind: SubmissionKind::Config,
             config_seq: self.rules.sequence,
         })
@@ -73,9 +89,21 @@ impl Checks {
     /// Validates the entries of a proposal, as real nodes do on their verification threads.
     pub(super) fn check_entries(&self, entries: &[Bytes]) -> Result<(), String> {
         match entries {
-            [only] if header_type(only) == Some(HeaderType::Config as i32) => self.rules.check_config(only),
+            [only] if header_type(only) == Some(HeaderType::Config as i32) => self.check_config(only),
             entries => entries.iter().try_for_each(check_normal),
         }
+    }
+
+    /// Checks that a CONFIG entry is the result of its update.
+    fn check_config(&self, entry: &Bytes) -> Result<(), String> {
+        let envelope = Envelope::from_received(entry.clone()).map_err(violation)?;
+        let expected = self
+            .cache
+            .next_config(&self.rules, &last_update(&envelope).map_err(violation)?)?;
+        if Opened::open(entry.clone()).map_err(violation)?.data != expected {
+            return Err("the config is not the result of its update".to_owned());
+        }
+        Ok(())
     }
 }
 
@@ -85,14 +113,6 @@ fn check_normal(entry: &Bytes) -> Result<(), String> {
     known
         .map(drop)
         .ok_or_else(|| "an envelope with a bad signature".to_owned())
-}
-
-fn last_update(envelope: &Envelope) -> Result<WireEnvelope, String> {
-    let opened = Opened::open(envelope.entry().clone()).map_err(violation)?;
-    let config = ConfigEnvelope::decode(opened.data).map_err(violation)?;
-    config
-        .last_update
-        .ok_or_else(|| "the config has no last update".to_owned())
 }
 
 impl Revalidate for Checks {
@@ -105,7 +125,9 @@ impl Revalidate for Checks {
     }
 
     fn revalidate_config(&self, envelope: &Envelope, _: &Members) -> Result<Envelope, RevalidateError> {
-        let proposed = last_update(envelope).and_then(|update| self.propose(&update));
+        let proposed = last_update(envelope)
+            .map_err(violation)
+            .and_then(|update| self.propose(&update));
         proposed
             .map(|submission| submission.envelope)
             .map_err(|reason| RevalidateError { reason })
@@ -114,16 +136,10 @@ impl Revalidate for Checks {
 
 impl Keys for Checks {
     fn sign(&self, message: &[u8]) -> Bytes {
-        signature(&certificate(self.node), message)
+        self.cache.sign(self.key, message)
     }
 
     fn verify(&self, signer: &MemberIdentity, message: &[u8], value: &[u8]) -> bool {
-        self.accepts_any_signature || signature(&signer.certificate, message)[..] == *value
+        self.accepts_any_signature || self.cache.verify(&self.rules, signer, message, value)
     }
-}
-
-fn signature(certificate: &[u8], message: &[u8]) -> Bytes {
-    let mut hasher = DefaultHasher::new();
-    (certificate, message).hash(&mut hasher);
-    hasher.finish().to_be_bytes().to_vec().into()
 }

@@ -1,310 +1,180 @@
-//! A simplified channel config: the members and the consenter options.
-//!
-//! It is stored as one value of the config tree in real config blocks, so that production code can read these blocks. As
-//! in a real channel, an update names the version that it replaces, and is refused if that version is outdated.
+//! Channel configs: building, updating and reading them.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use configtx::consensus_metadata::BFT;
+use configtx::genesis::{Consensus, genesis_block};
+use configtx::keys::{ADMINS, BATCH_SIZE, BLOCK_VALIDATION, CONSENSUS_TYPE, ORDERER, ORDERERS};
+use configtx::{Bundle, bft};
 use consensus::bft::options::BftConfig;
-use consensus::member::{Member, MemberIdentity};
+use consensus::member::Member;
+use orderer::processor;
 use prost::Message;
-use protos::block::{is_config_block, next};
-use protos::envelope::Opened;
 use protos::wire::common::{
-    Block, ChannelHeader, Config, ConfigEnvelope, ConfigGroup, ConfigValue, Envelope as WireEnvelope, Header,
-    HeaderType, Payload, SignatureHeader,
+    Block, ChannelHeader, Config, ConfigGroup, Consenter, Envelope, Header, HeaderType, Orderers, Payload,
+    SignatureHeader,
 };
-use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
+use protos::wire::etcdraft;
+use protos::wire::orderer::{BatchSize, ConsensusType, smartbft};
+use protos::{BlockNumber, ConfigSeq, ConsenterId};
 
-use crate::kernel::{block_number, violation};
+use super::keys::Key;
+use crate::kernel::material::nonce_of;
+use crate::kernel::{Material, SimResult, block_number, violation};
 
-/// The key of the only value in the config tree.
-const VALUE: &str = "Simulation";
-const CHANNEL: &str = "sim";
+const PORT: u32 = 7050;
 
 /// A config and its position in the chain.
-#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Rules {
     pub(super) sequence: ConfigSeq,
     /// The number of the config block.
     pub(super) number: BlockNumber,
-    pub(super) content: Content,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Content {
-    #[prost(message, repeated, tag = "1")]
+    /// Empty under Raft.
     pub(super) members: Vec<MemberEntry>,
-    #[prost(message, required, tag = "2")]
-    pub(super) settings: Settings,
-    #[prost(uint64, tag = "3")]
-    members_version: u64,
-    #[prost(uint64, tag = "4")]
-    settings_version: u64,
+    pub(super) processor: processor::Rules,
+    /// `None` under Raft.
+    core: Option<BftConfig>,
 }
 
-/// Maps a consenter id to a node.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemberEntry {
-    #[prost(uint64, tag = "1")]
-    pub(super) id: u64,
-    #[prost(uint64, tag = "2")]
-    pub(super) node: u64,
+    pub(super) id: u32,
+    pub(super) key: Key,
 }
 
-/// Consenter options. Durations are in milliseconds.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[derive(Clone, Debug)]
 pub(super) struct Settings {
-    #[prost(uint64, tag = "1")]
-    pub(super) batch_count: u64,
-    #[prost(uint64, tag = "2")]
-    pub(super) batch_bytes: u64,
-    #[prost(uint64, tag = "3")]
-    pub(super) batch_interval: u64,
-    #[prost(uint64, tag = "4")]
-    pub(super) pool_size: u64,
-    #[prost(uint64, tag = "5")]
-    pub(super) forward_timeout: u64,
-    #[prost(uint64, tag = "6")]
-    pub(super) complain_timeout: u64,
-    #[prost(uint64, tag = "7")]
-    pub(super) resend_interval: u64,
-    #[prost(uint64, tag = "8")]
-    pub(super) view_change_timeout: u64,
-    #[prost(uint64, tag = "9")]
-    pub(super) heartbeat_timeout: u64,
-    #[prost(uint64, tag = "10")]
-    pub(super) heartbeat_count: u64,
-    #[prost(uint64, tag = "11")]
-    pub(super) collect_timeout: u64,
-    #[prost(bool, tag = "12")]
-    pub(super) syncs_on_start: bool,
-    #[prost(bool, tag = "13")]
-    pub(super) speeds_up_view_change: bool,
-}
-
-/// A config update, which replaces either the members or the settings.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Update {
-    #[prost(message, repeated, tag = "1")]
-    members: Vec<MemberEntry>,
-    #[prost(message, optional, tag = "2")]
-    settings: Option<Settings>,
-    /// The config version that the update replaces.
-    #[prost(uint64, tag = "3")]
-    version: u64,
-}
-
-impl Content {
-    pub(super) fn new(members: Vec<MemberEntry>, settings: Settings) -> Self {
-        Self {
-            members,
-            settings,
-            members_version: 0,
-            settings_version: 0,
-        }
-    }
-
-    pub(super) fn with_members(&self, members: Vec<MemberEntry>) -> Update {
-        Update {
-            members,
-            settings: None,
-            version: self.members_version,
-        }
-    }
-
-    pub(super) fn with_settings(&self, settings: Settings) -> Update {
-        Update {
-            members: Vec::new(),
-            settings: Some(settings),
-            version: self.settings_version,
-        }
-    }
-
-    fn updated(&self, update: &Update) -> Result<Self, String> {
-        let mut content = self.clone();
-        let version = if let Some(settings) = update.settings {
-            content.settings = settings;
-            &mut content.settings_version
-        } else {
-            content.members.clone_from(&update.members);
-            &mut content.members_version
-        };
-        if *version != update.version {
-            return Err(format!(
-                "the update replaces version {}, but the current version is {version}",
-                update.version
-            ));
-        }
-        *version += 1;
-        Ok(content)
-    }
+    pub(super) batch: BatchSize,
+    pub(super) options: smartbft::Options,
 }
 
 impl Rules {
-    /// Reads a config block.
-    pub(super) fn read(block: &Block) -> Result<Self, String> {
-        let entry = block.data.as_ref().and_then(|data| data.data.first());
-        let entry = entry
-            .filter(|_| is_config_block(block))
-            .ok_or("not a config block")?;
-        let (sequence, content, _) = open(entry)?;
+    pub(super) fn read(block: &Block) -> SimResult<Self> {
+        let (bundle, number) = (Bundle::from_block(block).map_err(violation)?, block_number(block));
+        let entry = |consenter: &Consenter| {
+            let key = Key::with_certificate(&consenter.identity)?;
+            Some(MemberEntry {
+                id: consenter.id,
+                key,
+            })
+        };
+        let is_bft = bundle.orderer().consensus_type.kind == BFT;
+        let core = is_bft.then(|| BftConfig::new(&bundle, number, Member::listed(&bundle), None));
         Ok(Self {
-            sequence,
-            number: block_number(block),
-            content,
+            sequence: bundle.sequence(),
+            number,
+            members: bundle.orderer().consenters.iter().filter_map(entry).collect(),
+            core: core.transpose().map_err(violation)?,
+            processor: processor::Rules::new(Arc::new(bundle), false).map_err(violation)?,
         })
     }
 
-    /// Builds the CONFIG envelope for an update, as `node` would.
-    pub(super) fn propose(&self, update: &WireEnvelope, node: usize, nonce: u64) -> Result<Envelope, String> {
-        let content = self.content.updated(&opened_update(update)?)?;
-        Ok(wrapped(
-            self.sequence.0 + 1,
-            &content,
-            Some(update.clone()),
-            node,
-            nonce,
-        ))
+    pub(super) fn bundle(&self) -> &Arc<Bundle> {
+        self.processor.bundle()
     }
 
-    /// Checks that a CONFIG entry is a valid successor of this config.
-    pub(super) fn check_config(&self, entry: &Bytes) -> Result<(), String> {
-        let (sequence, content, update) = open(entry)?;
-        let update = update.ok_or("the config has no last update")?;
-        let expected = self.content.updated(&opened_update(&update)?)?;
-        if sequence.0 != self.sequence.0 + 1 || content != expected {
-            return Err(format!("config {sequence} does not follow {}", self.sequence));
-        }
-        Ok(())
+    /// Returns the config as an observer sees it, without an own id.
+    pub(super) fn core(&self) -> &BftConfig {
+        self.core.as_ref().expect("a BFT config")
     }
 
-    /// Returns the consenter id of a node.
-    pub(super) fn id_of(&self, node: usize) -> Option<ConsenterId> {
-        let entry = self
-            .content
-            .members
-            .iter()
-            .find(|entry| entry.node == node as u64)?;
-        Some(ConsenterId(entry.id))
-    }
-
-    /// Returns the config for the core of `node`.
-    pub(super) fn core_config(&self, node: usize) -> BftConfig {
-        let settings = &self.content.settings;
-        let size = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
-        let mut members: Vec<_> = self.content.members.iter().copied().map(member).collect();
-        members.sort_by_key(|member| member.id);
-        BftConfig {
-            sequence: self.sequence,
-            last_config: self.number,
-            members,
-            own_id: self.id_of(node),
-            batch_count_max: size(settings.batch_count),
-            batch_bytes_max: size(settings.batch_bytes),
-            batch_interval: Duration::from_millis(settings.batch_interval),
-            request_bytes_max: size(settings.batch_bytes),
-            pool_size: size(settings.pool_size),
-            forward_timeout: Duration::from_millis(settings.forward_timeout),
-            complain_timeout: Duration::from_millis(settings.complain_timeout),
-            remove_timeout: Duration::from_secs(100_000),
-            resend_interval: Duration::from_millis(settings.resend_interval),
-            view_change_timeout: Duration::from_millis(settings.view_change_timeout),
-            heartbeat_timeout: Duration::from_millis(settings.heartbeat_timeout),
-            heartbeat_count: settings.heartbeat_count,
-            collect_timeout: Duration::from_millis(settings.collect_timeout),
-            syncs_on_start: settings.syncs_on_start,
-            speeds_up_view_change: settings.speeds_up_view_change,
-        }
+    pub(super) fn entry_of(&self, node: usize) -> Option<MemberEntry> {
+        self.members.iter().copied().find(|entry| entry.key.node == node)
     }
 }
 
 impl MemberEntry {
-    pub(super) fn node_index(self) -> usize {
-        usize::try_from(self.node).unwrap_or(usize::MAX)
+    pub(super) fn consenter_id(self) -> ConsenterId {
+        ConsenterId(self.id.into())
     }
-}
 
-fn member(entry: MemberEntry) -> Member {
-    let certificate = certificate(entry.node_index());
-    Member {
-        id: ConsenterId(entry.id),
-        host: format!("o{}", entry.node + 1),
-        port: 7050,
-        client_tls_cert: certificate.clone(),
-        server_tls_cert: certificate.clone(),
-        identity: Some(MemberIdentity {
+    /// The simulation has no TLS, so the enrolment certificate also fills the TLS fields.
+    fn consenter(self) -> Consenter {
+        let certificate = self.key.certificate();
+        Consenter {
+            id: self.id,
+            host: format!("o{}", self.key.node),
+            port: PORT,
             msp_id: "OrdererMSP".to_owned(),
-            certificate,
-            tls_roots: Bytes::new(),
-        }),
+            identity: certificate.clone(),
+            client_tls_cert: certificate.clone(),
+            server_tls_cert: certificate.clone(),
+        }
     }
-}
-
-/// A stand-in for the certificates of a node.
-pub(super) fn certificate(node: usize) -> Bytes {
-    format!("node {node}").into()
 }
 
 /// Returns the node that runs a member.
 pub(super) fn owner(member: &Member) -> Option<usize> {
-    let name = std::str::from_utf8(&member.server_tls_cert).ok()?;
-    name.strip_prefix("node ")?.parse().ok()
+    member.host.strip_prefix('o')?.parse().ok()
 }
 
-pub(super) fn genesis(content: &Content) -> Block {
-    let entry = wrapped(0, content, None, 0, 0).into_entry();
-    let mut block = next(BlockNumber::GENESIS, &[0; 32], vec![entry]);
-    if let Some(header) = &mut block.header {
-        header.previous_hash = Bytes::new();
-    }
-    block
+fn consenters(members: &[MemberEntry]) -> Vec<Consenter> {
+    members.iter().copied().map(MemberEntry::consenter).collect()
 }
 
-/// Wraps a config update as an operator would.
-pub(super) fn signed_update(update: &Update, nonce: u64) -> WireEnvelope {
-    envelope(
-        HeaderType::ConfigUpdate,
-        "operator",
-        nonce,
-        update.encode_to_vec().into(),
-    )
-}
-
-fn wrapped(
-    sequence: u64,
-    content: &Content,
-    last_update: Option<WireEnvelope>,
-    node: usize,
-    nonce: u64,
-) -> Envelope {
-    let value = ConfigValue {
-        value: content.encode_to_vec().into(),
-        ..ConfigValue::default()
+pub(super) fn bft_genesis(channel: &str, members: &[MemberEntry], settings: &Settings) -> Block {
+    let consensus = Consensus::Bft {
+        consenters: consenters(members),
+        options: Some(Box::new(settings.options.clone())),
     };
-    let mut group = ConfigGroup::default();
-    group.values.insert(VALUE.to_owned(), value);
-    let config = ConfigEnvelope {
-        config: Some(Config {
-            sequence,
-            channel_group: Some(group),
-        }),
-        last_update,
-    };
-    let wire = envelope(
-        HeaderType::Config,
-        &format!("node {node}"),
-        nonce,
-        config.encode_to_vec().into(),
-    );
-    Envelope::from_received(wire.encode_to_vec().into()).expect("a well-formed envelope")
+    genesis(channel, consensus, settings)
 }
 
-fn envelope(kind: HeaderType, creator: &str, nonce: u64, data: Bytes) -> WireEnvelope {
+pub(super) fn raft_genesis(channel: &str, members: &[MemberEntry], settings: &Settings) -> Block {
+    let consenter = |consenter: Consenter| etcdraft::Consenter {
+        host: consenter.host,
+        port: consenter.port,
+        client_tls_cert: consenter.client_tls_cert,
+        server_tls_cert: consenter.server_tls_cert,
+    };
+    let metadata = etcdraft::ConfigMetadata {
+        consenters: consenters(members).into_iter().map(consenter).collect(),
+        options: Some(etcdraft::Options::default()),
+    };
+    genesis(channel, Consensus::Etcdraft(metadata), settings)
+}
+
+fn genesis(channel: &str, consensus: Consensus, settings: &Settings) -> Block {
+    let mut profile = Material::get().profile.clone();
+    profile.orderer.consensus = consensus;
+    profile.orderer.batch_size.clone_from(&settings.batch);
+    genesis_block(&profile, channel, nonce_of(0), Material::now()).expect("a genesis block")
+}
+
+pub(super) fn set_members(config: &mut Config, members: &[MemberEntry]) {
+    let (group, consenter_mapping) = (orderer_group(config), consenters(members));
+    let policy = group.policies.entry(BLOCK_VALIDATION.to_owned()).or_default();
+    policy.policy = Some(bft::block_validation_policy(&consenter_mapping));
+    set_value(group, ORDERERS, &Orderers { consenter_mapping });
+}
+
+pub(super) fn set_settings(config: &mut Config, settings: &Settings) {
+    let consensus = ConsensusType {
+        r#type: BFT.to_owned(),
+        metadata: settings.options.encode_to_vec().into(),
+        ..ConsensusType::default()
+    };
+    set_value(orderer_group(config), CONSENSUS_TYPE, &consensus);
+    set_value(orderer_group(config), BATCH_SIZE, &settings.batch);
+}
+
+fn orderer_group(config: &mut Config) -> &mut ConfigGroup {
+    let root = config.channel_group.get_or_insert_default();
+    root.groups.entry(ORDERER.to_owned()).or_default()
+}
+
+fn set_value(group: &mut ConfigGroup, name: &str, content: &impl Message) {
+    let value = group.values.entry(name.to_owned()).or_default();
+    value.value = content.encode_to_vec().into();
+    ADMINS.clone_into(&mut value.mod_policy);
+}
+
+/// Builds an envelope with a placeholder signature, for entries whose signature no simulated check reads.
+pub(super) fn envelope(kind: HeaderType, channel: &str, creator: &str, nonce: u64, data: Bytes) -> Bytes {
     let channel_header = ChannelHeader {
         r#type: kind as i32,
-        channel_id: CHANNEL.to_owned(),
+        channel_id: channel.to_owned(),
         ..ChannelHeader::default()
     };
     let signature_header = SignatureHeader {
@@ -318,26 +188,9 @@ fn envelope(kind: HeaderType, creator: &str, nonce: u64, data: Bytes) -> WireEnv
         }),
         data,
     };
-    WireEnvelope {
+    let envelope = Envelope {
         payload: payload.encode_to_vec().into(),
         signature: Bytes::from_static(b"signed"),
-    }
-}
-
-fn open(entry: &Bytes) -> Result<(ConfigSeq, Content, Option<WireEnvelope>), String> {
-    let opened = Opened::open(entry.clone()).map_err(violation)?;
-    if opened.channel_header.r#type != HeaderType::Config as i32 {
-        return Err("not a CONFIG envelope".to_owned());
-    }
-    let envelope = ConfigEnvelope::decode(opened.data).map_err(violation)?;
-    let config = envelope.config.ok_or("the config is empty")?;
-    let group = config.channel_group.ok_or("the config has no tree")?;
-    let value = group.values.get(VALUE).ok_or("the config has no value")?;
-    let content = Content::decode(value.value.clone()).map_err(violation)?;
-    Ok((ConfigSeq(config.sequence), content, envelope.last_update))
-}
-
-fn opened_update(update: &WireEnvelope) -> Result<Update, String> {
-    let opened = Opened::open(update.encode_to_vec().into()).map_err(violation)?;
-    Update::decode(opened.data).map_err(violation)
+    };
+    envelope.encode_to_vec().into()
 }

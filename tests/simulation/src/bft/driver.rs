@@ -1,14 +1,14 @@
 //! Steps the BFT core and executes its actions.
 
-use std::mem::take;
-
 use bytes::Bytes;
-use consensus::bft::core::{Action, Event};
+use consensus::bft::core::{Action, Event, Notice};
+use consensus::bft::opening::claim_log;
 use consensus::bft::proposal::{self, BadProposal};
 use consensus::bft::records::Record;
 use consensus::bft::request::{Request, RequestId};
-use consensus::wal::{Identity, LogWrite};
+use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, MessageKind};
+use orderer::cluster::ingress::receive_limit;
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
 
@@ -16,6 +16,9 @@ use super::Bft;
 use super::config::owner;
 use crate::Bug;
 use crate::kernel::{Input, Process, Run, SimResult, World, violation};
+
+/// The first byte of a serialized `NewView` message.
+const NEW_VIEW_KEY: u8 = 0x32;
 
 impl From<Input> for Event {
     fn from(input: Input) -> Self {
@@ -38,6 +41,9 @@ impl World<Bft> {
             ..
         }) = self.process(run)
         {
+            if let Event::Submitted { ticket, request } = &event {
+                member.state.requests.insert(*ticket, request.id);
+            }
             member.core.step(event, state, &mut actions);
             let view = member.core.view();
             self.trace.record((view.view, view.sequence));
@@ -67,7 +73,22 @@ impl World<Bft> {
                 self.schedule_for(run, delay, Self::catch_up);
             }
             Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
-            Action::Resolve { tickets, outcome } => self.resolve(run, tickets, &outcome)?,
+            Action::Resolve { tickets, outcome } => {
+                for ticket in &tickets {
+                    let request = self
+                        .member(run)
+                        .and_then(|member| member.state.requests.remove(ticket));
+                    self.nodes[run.node]
+                        .state
+                        .acknowledged
+                        .extend(request.filter(|_| outcome.is_ok()));
+                }
+                self.resolve(run, tickets, &outcome)?;
+            }
+            Action::Notice(Notice::ViewChanged { view }) if !self.nodes[run.node].is_byzantine => {
+                self.check_view_start(run.node, view)?;
+            }
+            Action::Notice(Notice::VotesAgain) => self.check_may_vote(run.node)?,
             // A simulated catch-up never waits for an unresponsive node, so there is nothing to cancel.
             Action::EndCatchUp | Action::Notice(_) => {}
             Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),
@@ -88,13 +109,7 @@ impl World<Bft> {
                 )
             });
         }
-        // As in the real driver, a log belongs to a member from its first record on.
-        self.with_member(run, |member| {
-            if !write.entries.is_empty() && take(&mut member.state.must_claim_log) {
-                write.resets |= member.state.must_reset_log;
-                write.identity = Some(Identity::new(member.id));
-            }
-        });
+        self.with_member(run, |member| claim_log(&mut member.state.new_log, &mut write));
         self.persist(run, number, write)
     }
 
@@ -129,13 +144,14 @@ impl World<Bft> {
         };
         let is_vote = match message {
             ClusterMessage::Consensus { payload, .. } if self.nodes[run.node].is_byzantine => {
-                self.send_tampered(run.node, receiver, kind, payload);
-                return Ok(());
+                return self.send_tampered(run.node, receiver, kind, payload);
             }
             ClusterMessage::Consensus { payload, .. } => self.check_sent(run, payload)?,
             ClusterMessage::Submit { .. } => false,
         };
-        self.transmit(run.node, receiver, kind, message);
+        if !self.is_filtered(run.node, receiver, message) {
+            self.transmit(run.node, receiver, kind, message);
+        }
         if is_vote && self.fails_after_vote() {
             if !self.rng.chance(300) {
                 self.crash(run.node);
@@ -152,8 +168,17 @@ impl World<Bft> {
         };
         match message {
             ClusterMessage::Consensus { payload, .. } => {
-                if self.nodes[run.node].is_byzantine {
-                    self.protocol.adversary.observe(&payload);
+                let needed = self
+                    .member(run)
+                    .map_or(0, |member| member.core.message_bytes_max());
+                if payload.len() > receive_limit(self.protocol.options.receive_bytes_max, needed) {
+                    self.log(run.node, || {
+                        format!("refuses {} bytes from {from}", payload.len())
+                    });
+                    return Ok(());
+                }
+                if payload.first() == Some(&NEW_VIEW_KEY) {
+                    self.with_member(run, |member| member.state.new_views.push(payload.clone()));
                 }
                 self.step(run, Event::Received { from, payload })
             }

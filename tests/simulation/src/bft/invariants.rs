@@ -1,25 +1,29 @@
 //! Checks written blocks, sent messages and the final state against the invariants.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use consensus::bft::opening::tip;
 use consensus::bft::proposal::{self, Decision};
 use consensus::bft::records::Record;
 use consensus::bft::request::RequestId;
+use consensus::bft::signature::check_view_data;
 use consensus::wal::LogEntry;
 use prost::Message as _;
-use protos::block::{Hash, header_hash, read_header_bytes};
+use protos::block::{Hash, header_hash, is_config_block, read_header_bytes};
 use protos::der::{OCTET_STRING, Reader};
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::message::Content;
-use protos::wire::smartbftprotos::{self, SignedViewData, ViewData};
-use protos::{BlockNumber, ConsenterId};
+use protos::wire::smartbftprotos::{self, Commit, SignedViewData, ViewData};
+use protos::{BlockNumber, ConsenterId, Height};
 
-use super::checks::Checks;
 use super::config::Rules;
+use super::node::Ledger;
 use super::{Bft, NODES};
-use crate::invariants::acknowledged::Acknowledged;
-use crate::invariants::bft::one_vote::OneVote;
+use crate::invariants::acknowledged::{Acknowledged, identity};
+use crate::invariants::bft::decided::{Decided, SignedBlock};
+use crate::invariants::bft::one_vote::{OneVote, counts_in};
 use crate::invariants::bft::requests::Requests;
 use crate::invariants::bft::view_data::Leader;
 use crate::invariants::bft::{signed, view_metadata};
@@ -30,19 +34,29 @@ use crate::kernel::{Invariants, Run, SimResult, World, violation};
 #[derive(Default)]
 pub(super) struct BftInvariants {
     pub(super) one_vote: OneVote,
+    pub(super) decided: Decided,
+    /// When a member lost its log: the view of its last vote, and the lowest height of all honest nodes.
+    pub(super) before_wipe: Option<(u64, Height)>,
     requests: Requests,
     /// The last checked message, its sender, and whether it is a vote. A broadcast is checked only once.
     last_sent: (Bytes, usize, bool),
 }
 
 /// Configures the kernel's invariants for BFT.
-pub(super) fn common(genesis: &Block) -> Invariants {
-    let mut no_fork = NoFork::default();
-    no_fork.written(0, genesis).expect("the first block");
+pub(super) fn common(initial: &Ledger) -> Invariants {
+    let (mut no_fork, mut acknowledged) = (NoFork::default(), Acknowledged::of_requests());
+    for block in initial.blocks_from(0) {
+        no_fork.written(0, block).expect("the first blocks");
+    }
+    for data in initial.blocks_from(1).flat_map(|block| &block.data) {
+        data.data
+            .iter()
+            .for_each(|entry| acknowledged.sent(identity(entry)));
+    }
     Invariants {
         no_fork,
         durable: DurableFirst::with(NODES, committed_block),
-        acknowledged: Acknowledged::of_requests(),
+        acknowledged,
     }
 }
 
@@ -51,8 +65,12 @@ fn committed_block(entry: &LogEntry) -> Option<(BlockNumber, Hash)> {
     let Ok(Record::Commit(commit)) = Record::decode(&entry.data) else {
         return None;
     };
-    let signed = commit.signature?.msg;
-    let mut fields = Reader::new(&signed).sequence()?;
+    signed_block(&commit)
+}
+
+fn signed_block(commit: &Commit) -> Option<(BlockNumber, Hash)> {
+    let signed = &commit.signature.as_ref()?.msg;
+    let mut fields = Reader::new(signed).sequence()?;
     fields.read(OCTET_STRING)?;
     let header = read_header_bytes(&signed.slice_ref(fields.read(OCTET_STRING)?))?;
     Some((BlockNumber(header.number), header_hash(&header)))
@@ -70,21 +88,39 @@ impl World<Bft> {
         &mut self,
         run: Run,
         block: &Block,
-        rules: Rules,
+        rules: &Arc<Rules>,
         is_decided: bool,
     ) -> SimResult {
+        let (checks, honest_quorum) = (
+            self.checks(run.node, Arc::clone(rules), 0),
+            self.honest_quorum(rules),
+        );
         let Invariants { no_fork, durable, .. } = &mut self.invariants;
         let header = block.header.as_ref().ok_or("a block has no header")?;
         let number = BlockNumber(header.number);
-        let config = rules.core_config(run.node);
+        let config = rules.core();
         if is_decided {
-            let honest_quorum = config.quorum().saturating_sub(self.protocol.options.byzantine);
             durable.writes(run.node, number, &header_hash(header), honest_quorum)?;
         }
         let is_new = no_fork.get(number).is_none();
         no_fork.written(run.node, block)?;
-        signed::check(block, &config, &Checks::new(run.node, Arc::new(rules), 0))?;
+        signed::check(block, config, &checks)?;
         if is_new {
+            if self
+                .protocol
+                .invariants
+                .decided
+                .hash(number)
+                .is_some_and(|hash| hash != header_hash(header))
+            {
+                return Err(format!(
+                    "decided: node {} writes another block {number}",
+                    run.node
+                ));
+            }
+            if is_config_block(block) {
+                self.protocol.configs.push(self.protocol.cache.rules(block)?);
+            }
             let previous = no_fork
                 .get(BlockNumber(number.0 - 1))
                 .ok_or("a block has no predecessor")?;
@@ -101,6 +137,80 @@ impl World<Bft> {
             .written(run, &requests_of(block))
     }
 
+    /// Returns the number of honest members that form a quorum with the Byzantine members.
+    fn honest_quorum(&self, rules: &Rules) -> usize {
+        rules.core().quorum() - self.count_byzantine(&rules.members)
+    }
+
+    /// A member that has lost its log may resume voting only in a later view, or after a block that the others did not have
+    /// at the time. Byzantine members can shorten its silence (`docs/spec/bft.md` §3.11); then only its votes are checked.
+    pub(super) fn check_may_vote(&self, node: usize) -> SimResult {
+        let (Some(member), Some((voted_view, lowest_height))) =
+            (self.member_of(node), self.protocol.invariants.before_wipe)
+        else {
+            return Ok(());
+        };
+        let (view, height) = (member.core.state().committed_view, self.ledger(node).height());
+        let is_early = view <= voted_view && height <= lowest_height;
+        if is_early && self.wiped == Some(node) && self.protocol.options.byzantine == 0 {
+            return Err(format!(
+                "silence: node {node} resumes voting in view {view} at height {height}, where it may have voted before"
+            ));
+        }
+        Ok(())
+    }
+
+    /// An honest member starts a view only with view data from a quorum of its current members, and only after the block
+    /// that an earlier view has decided (`docs/spec/bft.md` §8 no. 3 and 4).
+    pub(super) fn check_view_start(&self, node: usize, view: u64) -> SimResult {
+        let (Some(member), Some(checks)) = (self.member_of(node), self.state_of(node)) else {
+            return Ok(());
+        };
+        self.protocol
+            .invariants
+            .decided
+            .started(node, view, member.core.view().sequence)?;
+        let config = checks.rules().core();
+        let has_quorum = |payload: &Bytes| {
+            let message = smartbftprotos::Message::decode(payload.clone()).unwrap_or_default();
+            let Some(Content::NewView(message)) = message.content else {
+                return false;
+            };
+            let is_valid = |signed: &&SignedViewData| {
+                check_view_data(signed, config, checks).is_ok_and(|data| data.next_view == view)
+            };
+            let valid = message.signed_view_data.iter().filter(is_valid);
+            valid.map(|signed| signed.signer).collect::<BTreeSet<_>>().len() >= config.quorum()
+        };
+        if config.leader(view) == member.id || member.state.new_views.iter().rev().any(has_quorum) {
+            return Ok(());
+        }
+        Err(format!(
+            "view_data: node {node} starts view {view} without a quorum of its current members"
+        ))
+    }
+
+    fn check_commit(&mut self, node: usize, commit: &Commit) -> SimResult {
+        let (number, hash) = signed_block(commit).ok_or("a Commit has no readable signature")?;
+        let rules = self.protocol.configs.iter().rfind(|rules| rules.number < number);
+        let honest_quorum = self.honest_quorum(rules.ok_or("a Commit precedes the first config")?);
+        let (digest, view) = (commit.digest.clone(), counts_in(commit));
+        let decided = &mut self.protocol.invariants.decided;
+        decided.voted(node, view, commit.seq, &digest)?;
+        decided.signed(
+            node,
+            commit.seq,
+            SignedBlock {
+                number,
+                hash,
+                digest,
+                view,
+            },
+            honest_quorum,
+        );
+        Ok(())
+    }
+
     /// Checks a message that an honest member sends. Returns whether it is a vote.
     pub(super) fn check_sent(&mut self, run: Run, payload: &Bytes) -> SimResult<bool> {
         let invariants = &mut self.protocol.invariants;
@@ -112,7 +222,14 @@ impl World<Bft> {
         let content = message.content.ok_or("an honest member sends an empty message")?;
         let is_vote = invariants.one_vote.sent(run.node, &content)?;
         invariants.last_sent = (payload.clone(), run.node, is_vote);
+        self.protocol.adversary.observe(&content);
         match content {
+            Content::Prepare(vote) => {
+                invariants
+                    .decided
+                    .voted(run.node, vote.view, vote.seq, &vote.digest)?
+            }
+            Content::Commit(vote) => self.check_commit(run.node, &vote)?,
             Content::PrePrepare(message) => {
                 let proposal = message.proposal.ok_or("a PrePrepare has no proposal")?;
                 let block = proposal::into_block(&proposal, &[]).map_err(violation)?;
@@ -120,6 +237,9 @@ impl World<Bft> {
             }
             Content::ViewData(signed) => self.check_view_data(run, &signed)?,
             _ => {}
+        }
+        if is_vote {
+            self.check_may_vote(run.node)?;
         }
         Ok(is_vote)
     }
@@ -139,12 +259,12 @@ impl World<Bft> {
             else {
                 continue;
             };
-            let config = checks.rules().core_config(node);
+            let config = checks.rules().core();
             if config.member(sender).is_some() {
                 let leader = Leader {
                     node,
-                    own: &ledger.tip(checks.rules())?.decision,
-                    config: &config,
+                    own: &tip(&self.channel(node), config).map_err(violation)?.decision,
+                    config,
                     keys: checks,
                 };
                 leader.accepts(signed, &data, sender)?;
@@ -155,7 +275,7 @@ impl World<Bft> {
 
     /// Returns the reason why a running node has not converged yet.
     pub(super) fn divergence(&self, node: usize) -> Option<String> {
-        let is_listed = self.state_of(node)?.rules().id_of(node).is_some();
+        let is_listed = self.state_of(node)?.rules().entry_of(node).is_some();
         let (height, newest) = (self.ledger(node).synced(), self.invariants.no_fork.chain().len());
         if height.0 != newest as u64 {
             return Some(format!("node {node} has height {height} of {newest}"));

@@ -1,31 +1,40 @@
 //! BFT under the simulation kernel, with Byzantine members.
 //!
-//! The core, proposals, blocks and log records are production code. For speed, the ledger is in memory, the config is a
-//! single value in a real config block, and signatures are hashes.
+//! The core, start-up from disk, configs, signatures, the catch-up verifier, the message size limit and the SDK's checks are
+//! production code. For speed, the ledger is in memory, and envelopes are validated by a lookup.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `options`, `config`, `checks` | the parameters that a seed draws; the channel config; validation and signatures |
+//! | `keys`, `cache` | enrolment keys; memoised production functions |
+//! | `migration` | the blocks and logs that Raft leaves behind |
 //! | `node`, `lifecycle` | a node's state; starting, joining and leaving |
 //! | `driver`, `blocks` | executing the core's actions; writing and fetching blocks |
 //! | `adversary` | the behaviour of Byzantine members |
-//! | `faults`, `operator` | data loss; config updates |
+//! | `faults`, `operator` | data loss, pruning and message filters; config updates |
+//! | `quorum`, `clients` | the members that are healed first; SDK clients |
 //! | `invariants` | feeds the checks in [`crate::invariants::bft`] |
 //! | `format` | trace lines |
 
 mod adversary;
 mod blocks;
+mod cache;
 mod checks;
+mod clients;
 mod config;
 mod driver;
 mod faults;
 mod format;
 mod invariants;
+mod keys;
 mod lifecycle;
+mod migration;
 mod node;
 mod operator;
 mod options;
+mod quorum;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -34,29 +43,69 @@ use consensus::bft::request::Request;
 use consensus::ticket::TicketId;
 use consensus::{ClusterMessage, Submission};
 use protos::ConfigSeq;
-use protos::wire::common::Block;
 
 use super::Bug;
 use super::kernel::{
-    Fault, LinkEvent, Micros, Node, Protocol, RESERVED_ENVELOPES, Rng, Run, SimResult, World, violation,
+    Fault, LinkEvent, Material, Micros, Node, Protocol, RESERVED_ENVELOPES, Rng, Run, SimResult, World,
+    violation,
 };
 use adversary::Adversary;
+use cache::Cache;
 use checks::Checks;
-use config::{Content, MemberEntry};
-use faults::Wipe;
+use config::{MemberEntry, Rules};
+use faults::{BftFault, Filter};
 use invariants::BftInvariants;
+use keys::Key;
 use node::{Ledger, MemberState, NodeState};
 use options::BftOptions;
 
-const NODES: usize = 7;
+const NODES: usize = 10;
+const CLIENT_INTERVAL: Micros = Micros::millis(700);
 /// How many envelopes are submitted after healing.
 const FRESH_ENVELOPES: usize = 5;
 
 pub struct Bft {
     options: BftOptions,
-    genesis: Arc<Block>,
+    cache: Arc<Cache>,
+    /// The ledger with which a node joins.
+    initial_ledger: Ledger,
+    /// All BFT configs that any node has written, oldest first.
+    configs: Vec<Arc<Rules>>,
+    filter: Filter,
+    /// The only node that prunes blocks.
+    pruner: Option<usize>,
     adversary: Adversary,
     invariants: BftInvariants,
+}
+
+impl World<Bft> {
+    fn checks(&self, node: usize, rules: Arc<Rules>, run: u64) -> Checks {
+        Checks::new(node, rules, Arc::clone(&self.protocol.cache), run)
+    }
+
+    fn newest_rules(&self) -> &Arc<Rules> {
+        self.protocol.configs.last().expect("the first config")
+    }
+
+    fn count_byzantine(&self, members: &[MemberEntry]) -> usize {
+        members
+            .iter()
+            .filter(|member| self.nodes[member.key.node].is_byzantine)
+            .count()
+    }
+}
+
+fn initial_ledger(members: &[MemberEntry], options: &BftOptions, cache: &Arc<Cache>) -> Ledger {
+    let blocks = if options.is_migrated {
+        migration::chain(members, &options.settings, cache).expect("a migrated chain")
+    } else {
+        vec![config::bft_genesis(
+            Material::get().channel.as_str(),
+            members,
+            &options.settings,
+        )]
+    };
+    Ledger::new(blocks.into_iter().map(Arc::new).collect(), Arc::clone(cache))
 }
 
 impl Protocol for Bft {
@@ -82,7 +131,7 @@ impl Protocol for Bft {
     type Core = BftCore;
     type Event = Event;
     type Action = Action;
-    type Fault = Wipe;
+    type Fault = BftFault;
     type Node = NodeState;
     type Process = Checks;
     type Member = MemberState;
@@ -91,33 +140,46 @@ impl Protocol for Bft {
         let (common, options) = options::draw(&mut rng);
         let order = rng.permutation(NODES);
         let members = &order[..common.members];
-        let entries = (1..).zip(members).map(|(id, node)| MemberEntry {
+        let entry = |(id, &node)| MemberEntry {
             id,
-            node: *node as u64,
-        });
-        let genesis = Arc::new(config::genesis(&Content::new(
-            entries.collect(),
-            options.settings,
-        )));
+            key: Key { node, generation: 0 },
+        };
+        let entries: Vec<_> = (1..).zip(members).map(entry).collect();
+        let cache = Arc::default();
+        let initial_ledger = initial_ledger(&entries, &options, &cache);
         // The first leader is often Byzantine.
         let first = rng.index(2 * members.len()) % (members.len() + 1);
         let mut nodes = Node::<Self>::all(&mut rng, &common, || NodeState {
-            ledger: Ledger::new(Arc::clone(&genesis)),
+            ledger: initial_ledger.clone(),
             backup: None,
+            key_generation: 0,
+            acknowledged: BTreeSet::new(),
         });
         for node in members.iter().cycle().skip(first).take(options.byzantine) {
             nodes[*node].is_byzantine = true;
         }
-        let invariants = invariants::common(&genesis);
+        for entry in entries.iter().filter(|_| options.is_migrated) {
+            migration::write_raft_log(&nodes[entry.key.node], entry.consenter_id()).expect("a working disk");
+        }
+        let invariants = invariants::common(&initial_ledger);
         let bft = Self {
             options,
-            genesis,
+            cache,
+            configs: vec![initial_ledger.current_rules().expect("a valid config")],
+            initial_ledger,
+            filter: Filter::default(),
+            pruner: None,
             adversary: Adversary::new(rng.next_u64()),
             invariants: BftInvariants::default(),
         };
         let mut world = World::new(rng, common, &order, nodes, invariants, bft);
         for (from, to) in world.network.pairs() {
             world.network.open(world.network.stream(from, to));
+        }
+        world.repeat(Micros::secs(1), CLIENT_INTERVAL, World::tally_responses);
+        world.repeat(Micros::secs(1), CLIENT_INTERVAL, World::read_block);
+        if world.protocol.options.byzantine > 0 {
+            world.schedule_plan();
         }
         world
     }
@@ -168,17 +230,22 @@ impl Protocol for Bft {
         world.request_random_change()
     }
 
-    fn fault_targets(world: &mut World<Self>, fault: Fault<Wipe>) -> Vec<Run> {
+    fn fault_targets(world: &mut World<Self>, fault: Fault<BftFault>) -> Vec<Run> {
         // Sometimes an operator restarts all nodes.
         if matches!(fault, Fault::Halt) && world.rng.chance(200) {
             return world.running();
         }
-        let node = world.rng.index(NODES);
-        world.run_of(node).into_iter().collect()
+        let running = world.running();
+        world.rng.try_pick(&running).into_iter().collect()
     }
 
-    fn inject(world: &mut World<Self>, run: Run, wipe: Wipe) -> SimResult {
-        world.lose_data(run.node, wipe)
+    fn inject(world: &mut World<Self>, run: Run, fault: BftFault) -> SimResult {
+        match fault {
+            BftFault::Wipe(wipe) => world.lose_data(run.node, wipe)?,
+            BftFault::Prune => world.prune(run.node),
+            BftFault::Filter => world.start_filter(),
+        }
+        Ok(())
     }
 
     fn on_crash(world: &mut World<Self>, node: usize) {
@@ -205,6 +272,10 @@ impl Protocol for Bft {
         } else {
             Ok(())
         }
+    }
+
+    fn extend_quorum(world: &mut World<Self>) -> SimResult<Vec<usize>> {
+        world.missing_quorum()
     }
 
     fn unsettled(world: &World<Self>) -> Option<String> {

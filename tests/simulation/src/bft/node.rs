@@ -1,31 +1,45 @@
 //! The state of a BFT node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use consensus::bft::core::Tip;
-use consensus::bft::proposal::{Decision, ExpectedBlock};
+use bytes::Bytes;
+use configtx::Bundle;
+use configtx::chain_verify::ChainVerifier;
+use consensus::bft::opening::StoredChannel;
+use consensus::bft::proposal::ExpectedBlock;
+use consensus::bft::request::RequestId;
+use consensus::ticket::TicketId;
+use consensus::wal::LogWrite;
+use consensus::{Keys, Member, MemberIdentity, Members, Revalidate, RevalidateError};
 use ledger::disk::SimDisk;
-use protos::block::{header_hash, last_config};
+use protos::block::{header_hash, is_config_block, last_config};
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::Proposal;
-use protos::{BlockNumber, Height};
+use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height};
 
-use super::config::Rules;
+use super::cache::Cache;
+use super::checks::Checks;
+use super::config::{Rules, owner};
 use crate::kernel::{Rng, SimResult, violation};
 
 pub struct NodeState {
     pub(super) ledger: Ledger,
     /// An older copy of the log's disk and of the ledger.
     pub(super) backup: Option<(SimDisk, Ledger)>,
+    /// The generation of the newest key that was issued to the node.
+    pub(super) key_generation: usize,
+    /// The requests that the node has reported as committed.
+    pub(super) acknowledged: BTreeSet<RequestId>,
 }
 
 #[derive(Default)]
 pub struct MemberState {
-    /// The log does not belong to this member yet. The first record claims it.
-    pub(super) must_claim_log: bool,
-    /// Claiming the log discards its contents.
-    pub(super) must_reset_log: bool,
+    /// Written together with the first record.
+    pub(super) new_log: Option<LogWrite>,
+    pub(super) requests: BTreeMap<TicketId, RequestId>,
+    /// The `NewView` messages that the member has received.
+    pub(super) new_views: Vec<Bytes>,
     pub(super) unsynced_block: Option<BlockNumber>,
     /// Proposals that are being validated, by token.
     pub(super) validating: BTreeMap<u64, (Proposal, ExpectedBlock)>,
@@ -36,13 +50,18 @@ pub struct MemberState {
 pub(super) struct Ledger {
     blocks: Vec<Arc<Block>>,
     synced: usize,
+    /// Of the blocks below this number, only the config blocks are served.
+    pub(super) pruned_below: u64,
+    cache: Arc<Cache>,
 }
 
 impl Ledger {
-    pub(super) fn new(genesis: Arc<Block>) -> Self {
+    pub(super) fn new(blocks: Vec<Arc<Block>>, cache: Arc<Cache>) -> Self {
         Self {
-            blocks: vec![genesis],
-            synced: 1,
+            synced: blocks.len(),
+            blocks,
+            pruned_below: 0,
+            cache,
         }
     }
 
@@ -57,6 +76,12 @@ impl Ledger {
 
     pub(super) fn get(&self, number: BlockNumber) -> Option<&Arc<Block>> {
         self.blocks.get(usize::try_from(number.0).ok()?)
+    }
+
+    /// Returns a block that is synced and not pruned.
+    pub(super) fn read(&self, number: BlockNumber) -> Option<&Arc<Block>> {
+        let block = self.get(number).filter(|_| number.0 < self.synced().0);
+        block.filter(|block| number.0 >= self.pruned_below || is_config_block(block))
     }
 
     /// Returns the blocks from number `first` on.
@@ -80,24 +105,81 @@ impl Ledger {
         self.blocks.truncate(self.synced);
     }
 
-    /// Returns the config that is current after a block.
-    pub(super) fn rules_after(&self, number: BlockNumber) -> SimResult<Rules> {
-        let config = last_config(self.get(number).ok_or("no such block")?).map_err(violation)?;
-        Rules::read(self.get(config).ok_or("no such config block")?)
+    fn tip(&self) -> &Block {
+        self.blocks.last().expect("a genesis block")
     }
 
-    pub(super) fn current_rules(&self) -> SimResult<Rules> {
-        self.rules_after(BlockNumber(self.height().0 - 1))
+    pub(super) fn current_rules(&self) -> SimResult<Arc<Rules>> {
+        let config = last_config(self.tip()).map_err(violation)?;
+        self.cache.rules(self.get(config).ok_or("no such config block")?)
     }
 
-    /// Returns the newest block in the form that the core needs.
-    pub(super) fn tip(&self, rules: &Rules) -> SimResult<Tip> {
-        let block = self.blocks.last().ok_or("the ledger is empty")?;
-        let header = block.header.as_ref().ok_or("a block has no header")?;
-        Ok(Tip {
-            number: BlockNumber(header.number),
-            hash: header_hash(header),
-            decision: Decision::of_block(block, rules.sequence).map_err(violation)?,
-        })
+    /// Returns a verifier for the next block.
+    pub(super) fn verifier(&self) -> SimResult<ChainVerifier> {
+        let (rules, header) = (
+            self.current_rules()?,
+            self.tip().header.as_ref().ok_or("a block has no header")?,
+        );
+        let tip = (BlockNumber(header.number), header_hash(header));
+        Ok(ChainVerifier::after(
+            tip,
+            rules.number,
+            Arc::clone(rules.bundle()),
+        ))
+    }
+}
+
+/// A node's channel, as the production start-up code reads it.
+pub(super) struct Channel<'a> {
+    pub(super) ledger: &'a Ledger,
+    pub(super) checks: &'a Checks,
+}
+
+impl StoredChannel for Channel<'_> {
+    fn channel(&self) -> &ChannelId {
+        self.checks.rules().bundle().channel_id()
+    }
+
+    fn bundle(&self) -> Arc<Bundle> {
+        Arc::clone(self.checks.rules().bundle())
+    }
+
+    fn ledger_height(&self) -> Height {
+        self.ledger.height()
+    }
+
+    fn stored_block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
+        // Pruning never takes away the blocks that a member needs to detect duplicates, which is all of a simulated chain.
+        Ok(self.ledger.get(number).map(|block| Block::clone(block)))
+    }
+
+    fn own_index(&self, members: &[Member]) -> Option<usize> {
+        members
+            .iter()
+            .position(|member| owner(member) == Some(self.checks.key.node))
+    }
+}
+
+impl Keys for Channel<'_> {
+    fn sign(&self, message: &[u8]) -> Bytes {
+        self.checks.sign(message)
+    }
+
+    fn verify(&self, signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
+        self.checks.verify(signer, message, signature)
+    }
+}
+
+impl Revalidate for Channel<'_> {
+    fn config_seq(&self) -> ConfigSeq {
+        self.checks.config_seq()
+    }
+
+    fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
+        self.checks.revalidate_normal(envelope)
+    }
+
+    fn revalidate_config(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, RevalidateError> {
+        self.checks.revalidate_config(envelope, members)
     }
 }

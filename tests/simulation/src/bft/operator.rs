@@ -1,34 +1,37 @@
 //! Config updates.
 
-use super::config::{MemberEntry, signed_update};
-use super::options::{draw_settings, faulty_max};
+use configtx::bft::faulty_max;
+
+use super::config::{MemberEntry, set_members, set_settings};
+use super::keys::{GENERATIONS, Key};
+use super::options::draw_settings;
 use super::{Bft, NODES};
-use crate::kernel::{SimResult, World};
+use crate::kernel::{Material, SimResult, World};
 
 impl World<Bft> {
     /// Computes an update from one node's config, and submits it to that node or to all nodes. Each node wraps the
     /// update in its own CONFIG envelope.
     pub(super) fn request_random_change(&mut self) -> SimResult {
-        let node = self.rng.index(NODES);
-        let Some(content) = self.state_of(node).map(|checks| checks.rules().content.clone()) else {
+        let running = self.running();
+        let Some(origin) = self.rng.try_pick(&running) else {
             return Ok(());
         };
-        let changes_members = self.options.membership && self.rng.chance(600);
-        let update = match self
-            .toggle_member(content.members.clone())
-            .filter(|_| changes_members)
+        let rules = self.state(origin).rules().clone();
+        let mut config = rules.bundle().config().clone();
+        let changes_members = self.options.membership && self.rng.chance(800);
+        match changes_members
+            .then(|| self.change_member(rules.members.clone()))
+            .flatten()
         {
-            Some(members) => content.with_members(members),
-            None => content.with_settings(draw_settings(&mut self.rng)),
-        };
+            Some(members) => set_members(&mut config, &members),
+            None => set_settings(&mut config, &draw_settings(&mut self.rng)),
+        }
         self.updates += 1;
-        let update = signed_update(&update, self.updates);
+        let Some(update) = Material::get().update(rules.bundle().config(), &config, self.updates) else {
+            return Ok(());
+        };
         let to_all = self.rng.chance(500);
-        for run in self
-            .running()
-            .into_iter()
-            .filter(|run| to_all || run.node == node)
-        {
+        for run in running.into_iter().filter(|run| to_all || *run == origin) {
             match self.state(run).propose(&update) {
                 Ok(submission) => _ = self.submit(run, submission)?,
                 Err(reason) => self.log(run.node, || format!("refuses the update: {reason}")),
@@ -37,26 +40,30 @@ impl World<Bft> {
         Ok(())
     }
 
-    /// Adds or removes a random node, provided that at least four members remain and at most f of them are faulty.
-    fn toggle_member(&mut self, mut members: Vec<MemberEntry>) -> Option<Vec<MemberEntry>> {
-        let node = self.rng.index(NODES);
-        if let Some(index) = members.iter().position(|member| member.node_index() == node) {
-            members.remove(index);
-        } else {
-            let id =
-                (1..=members.len() as u64 + 1).find(|id| members.iter().all(|member| member.id != *id))?;
-            members.insert(
-                self.rng.index(members.len() + 1),
-                MemberEntry {
-                    id,
-                    node: node as u64,
-                },
-            );
+    /// Adds a node, removes a member or replaces a key, provided that at least four members remain and at most f of them
+    /// are faulty.
+    fn change_member(&mut self, mut members: Vec<MemberEntry>) -> Option<Vec<MemberEntry>> {
+        let index = self.rng.index(members.len());
+        match self.rng.index(3) {
+            0 if members.len() > 4 => _ = members.remove(index),
+            0 | 1 => members[index].key = self.next_key(members[index].key.node)?,
+            _ => {
+                let is_free = |node: &usize| members.iter().all(|member| member.key.node != *node);
+                let free: Vec<_> = (0..NODES).filter(is_free).collect();
+                let node = self.rng.try_pick(&free)?;
+                let id = (1..u32::MAX).find(|id| members.iter().all(|member| member.id != *id))?;
+                let key = self.next_key(node)?;
+                members.insert(index, MemberEntry { id, key });
+            }
         }
-        let byzantine = members
-            .iter()
-            .filter(|member| self.nodes[member.node_index()].is_byzantine);
-        let faulty = byzantine.count() + usize::from(self.protocol.options.wipe.is_some());
+        let faulty = self.count_byzantine(&members) + usize::from(self.protocol.options.wipe.is_some());
         (members.len() >= 4 && faulty <= faulty_max(members.len())).then_some(members)
+    }
+
+    /// No key is used twice, because the adversary obtains retired keys.
+    fn next_key(&mut self, node: usize) -> Option<Key> {
+        self.nodes[node].state.key_generation += 1;
+        let generation = self.nodes[node].state.key_generation;
+        (generation < GENERATIONS).then_some(Key { node, generation })
     }
 }

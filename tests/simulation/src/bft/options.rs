@@ -1,7 +1,10 @@
 //! The parameters that a seed draws. Changing the order of the draws changes the meaning of every seed.
 
+use configtx::bft::faulty_max;
+use protos::wire::orderer::{BatchSize, smartbft};
+
 use super::config::Settings;
-use super::faults::Wipe;
+use super::faults::{BftFault, Wipe};
 use crate::kernel::{Fault, LinkQuality, Micros, Options, Rng};
 
 #[derive(Debug)]
@@ -14,15 +17,15 @@ pub(super) struct BftOptions {
     pub(super) wipe: Option<Wipe>,
     /// Whether a Byzantine node floods a member at the end of the fault phase.
     pub(super) flood: bool,
+    /// Whether the channel has migrated from Raft.
+    pub(super) is_migrated: bool,
+    /// The message size limit in the nodes' own settings.
+    pub(super) receive_bytes_max: usize,
 }
 
-/// Returns f, the number of faulty members that a group of this size tolerates.
-pub(super) fn faulty_max(members: usize) -> usize {
-    (members.max(1) - 1) / 3
-}
-
-pub(super) fn draw(rng: &mut Rng) -> (Options<Wipe>, BftOptions) {
-    let members = rng.pick(&[4, 4, 4, 4, 5, 6, 7]);
+pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
+    let members = rng.pick(&[4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6, 7, 7, 7, 7, 0]);
+    let members = if members == 0 { 8 + rng.index(3) } else { members };
     let tolerated = faulty_max(members);
     let byzantine = rng.index(tolerated + 1).max(rng.index(tolerated + 1));
     let fault_duration = rng.millis(6_000, 20_000);
@@ -50,18 +53,33 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<Wipe>, BftOptions) {
         (Fault::Halt, halts),
     ];
     let slow_disks = rng.maybe_interval(300, 1_000, 6_000);
-    let updates = rng.maybe_interval(500, 800, 5_000);
-    let membership = rng.chance(500);
-    let wipe = (byzantine < tolerated && rng.chance(500))
+    let updates = rng.maybe_interval(500, 2_000, 6_000);
+    let membership = updates.is_some() && rng.chance(700);
+    let wipe = (byzantine < tolerated && rng.chance(700))
         .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::RestoreDisk]));
-    faults.extend(wipe.map(|wipe| (Fault::Protocol(wipe), Some(Micros(fault_duration.0 / 4)))));
+    faults.extend(wipe.map(|wipe| {
+        (
+            Fault::Protocol(BftFault::Wipe(wipe)),
+            Some(Micros(fault_duration.0 / 4)),
+        )
+    }));
     faults.push((Fault::SlowDisk, slow_disks));
+    faults.push((
+        Fault::Protocol(BftFault::Prune),
+        rng.maybe_interval(200, 1_000, 4_000),
+    ));
+    faults.push((
+        Fault::Protocol(BftFault::Filter),
+        rng.maybe_interval(600, 1_000, 6_000),
+    ));
     let bft = BftOptions {
         byzantine,
         settings,
         validation,
         wipe,
-        flood: byzantine > 0 && rng.chance(100),
+        flood: byzantine > 0 && rng.chance(30),
+        is_migrated: rng.chance(200),
+        receive_bytes_max: rng.pick(&[2_000, 100 << 20]),
     };
     let common = Options {
         members,
@@ -74,7 +92,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<Wipe>, BftOptions) {
         crash_after_vote,
         updates,
         membership,
-        burst_interval: rng.millis(50, 800),
+        burst_interval: rng.millis(100, 800),
         burst_max: rng.between(1, 6),
         broadcasts: Some(rng.pick(&[0, 300, 1000])),
         repeats: rng.maybe_rate(500, 150),
@@ -86,19 +104,30 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<Wipe>, BftOptions) {
 /// leaders.
 pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
     let shortest = rng.pick(&[500, 1_500, 1_500]);
+    let forward_timeout = rng.between(500, 1_500);
+    let resend_interval = rng.between(500, 1_500);
+    let millis = |millis: u64| format!("{millis}ms");
     Settings {
-        batch_count: rng.between(1, 12),
-        batch_bytes: rng.between(12_000, 40_000),
-        batch_interval: rng.between(10, 300),
-        pool_size: rng.pick(&[40, 400]),
-        forward_timeout: rng.between(500, 1_500),
-        complain_timeout: rng.between(shortest, 4_000),
-        resend_interval: rng.between(500, 1_500),
-        view_change_timeout: rng.between(shortest + 500, 5_000),
-        heartbeat_timeout: rng.between(shortest, 4_000),
-        heartbeat_count: rng.between(3, 6),
-        collect_timeout: rng.between(250, 1_000),
-        syncs_on_start: rng.chance(300),
-        speeds_up_view_change: rng.chance(300),
+        batch: BatchSize {
+            max_message_count: rng.between_u32(1, 12),
+            // A config block of ten members must fit.
+            absolute_max_bytes: rng.between_u32(120_000, 200_000),
+            preferred_max_bytes: 10_000,
+        },
+        options: smartbft::Options {
+            request_batch_max_interval: millis(rng.between(10, 300)),
+            request_pool_size: rng.pick(&[40, 400]),
+            request_forward_timeout: millis(forward_timeout),
+            request_complain_timeout: millis(rng.between(shortest, 4_000).max(forward_timeout)),
+            request_auto_remove_timeout: "24h".to_owned(),
+            view_change_resend_interval: millis(resend_interval),
+            view_change_timeout: millis(rng.between(shortest + 500, 5_000).max(resend_interval)),
+            leader_heartbeat_timeout: millis(rng.between(shortest, 4_000)),
+            leader_heartbeat_count: rng.between(3, 6),
+            collect_timeout: millis(rng.between(250, 1_000)),
+            sync_on_start: rng.chance(300),
+            speed_up_view_change: rng.chance(300),
+            ..configtx::genesis::bft_options()
+        },
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Keys and certificates come from the test vectors, so that a seed produces the same bytes on every machine.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -34,7 +34,7 @@ pub struct Material {
     pub tls: Vec<Vec<Bytes>>,
     /// Signed client envelopes.
     pub envelopes: Vec<Bytes>,
-    indexes: HashMap<Bytes, usize>,
+    indexes: BTreeMap<Bytes, usize>,
     admin: SigningIdentity,
     pub profile: Profile,
 }

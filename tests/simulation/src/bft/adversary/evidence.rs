@@ -1,7 +1,7 @@
 //! Forged and stale view data, and new views that differ by receiver.
 
 use bytes::Bytes;
-use consensus::bft::proposal::{digest, view_metadata};
+use consensus::bft::proposal::digest;
 use consensus::bft::signature::sign_view_data;
 use prost::Message as _;
 use protos::wire::smartbftprotos::{NewView, Proposal, Signature, SignedViewData, ViewData};
@@ -16,13 +16,6 @@ impl Adversary {
             return signed;
         };
         remember(&mut self.own_view_data, data.clone());
-        if self.strategies[sender.node].claims_minority_proposal
-            && let Some(proposal) = self.shown_to_fewest(&data)
-        {
-            data.in_flight_proposal = Some(proposal);
-            data.in_flight_prepared = false;
-            return sign_view_data(&data, sender.id, sender.checks).expect("a signature");
-        }
         if !self.rng.chance(self.strategies[sender.node].forges) {
             return signed;
         }
@@ -57,14 +50,6 @@ impl Adversary {
         sign_view_data(&data, sender.id, sender.checks).expect("a signature")
     }
 
-    /// Returns the equivocated proposal for the next sequence that fewer members have received.
-    fn shown_to_fewest(&self, data: &ViewData) -> Option<Proposal> {
-        let next = view_metadata(data.last_decision.as_ref()?).latest_sequence + 1;
-        let mut forks = self.forks.iter().rev();
-        let (_, fork) = forks.find(|((_, sequence), _)| *sequence == next)?;
-        Some(fork.shown_to_fewest().clone())
-    }
-
     /// Collects the observed signatures for a proposal from all views, one per signer.
     fn proof(&mut self, sender: &Sender<'_>, proposal: &Proposal) -> Vec<Signature> {
         let digest = digest(proposal);
@@ -79,7 +64,7 @@ impl Adversary {
     }
 
     /// Picks a recent proposal: equivocated, reported as in flight, or observed.
-    fn random_proposal(&mut self) -> Option<Proposal> {
+    pub(super) fn random_proposal(&mut self) -> Option<Proposal> {
         let forks = self.forks.values().rev().take(3);
         let mut known: Vec<_> = forks.flat_map(Equivocation::proposals).cloned().collect();
         let observed = self.view_data.iter().rev().take(8);
@@ -132,6 +117,6 @@ impl Adversary {
     }
 }
 
-fn next_view(signed: &SignedViewData) -> u64 {
+pub(super) fn next_view(signed: &SignedViewData) -> u64 {
     ViewData::decode(signed.raw_view_data.clone()).map_or(0, |data| data.next_view)
 }

@@ -1,18 +1,25 @@
 //! The adversary that controls all Byzantine members.
 //!
 //! Each Byzantine member runs a normal core, so that it follows the protocol's state. The adversary replaces or drops the
-//! messages of that core, separately for each receiver. The members share their knowledge, but sign only with their own keys.
+//! messages of that core, separately for each receiver. The adversary observes all messages, and also composes its own.
+//! It signs only with the keys of Byzantine members and with retired keys.
 //!
 //! | file | behaviour |
 //! |---|---|
 //! | `votes` | equivocation: two proposals for one sequence, and votes for both |
 //! | `evidence` | forged or stale view data, and new views that differ by receiver |
+//! | `compose` | any message, recombined from everything observed or signable, for any audience |
+//! | `other_channel` | the decisions of a second channel on the same nodes |
+//! | `served` | forged and mutated blocks |
 //! | `flood` | more messages than a member may retain |
 //! | `noise` | replays, altered numbers, non-canonical encodings, random and oversized bytes |
 
+mod compose;
 mod evidence;
 mod flood;
 mod noise;
+mod other_channel;
+mod served;
 mod votes;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -25,8 +32,10 @@ use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{Message, Proposal, Signature, SignedViewData, ViewData};
 
 use super::checks::Checks;
+use super::faults::MessageTypes;
 use super::{Bft, NODES, format};
-use crate::kernel::{Micros, Process, Rng, Run, World};
+use crate::kernel::{Micros, Process, Rng, Run, SimResult, World};
+use compose::Plan;
 use votes::Equivocation;
 
 /// How many items of each kind the adversary retains for reuse.
@@ -34,11 +43,12 @@ const HISTORY_LEN: usize = 60;
 
 pub(super) struct Adversary {
     rng: Rng,
+    plan: Plan,
     /// The strategy of each node.
     strategies: Vec<Strategy>,
     /// The equivocations, keyed by view and sequence.
     forks: BTreeMap<(u64, u64), Equivocation>,
-    /// View data that any Byzantine member has received.
+    /// View data that honest members have sent.
     view_data: VecDeque<SignedViewData>,
     proposals: VecDeque<Proposal>,
     /// Commit signatures, with the digest of their proposal.
@@ -61,10 +71,12 @@ struct Strategy {
     corrupts_votes: u64,
     /// Forges view data and new views.
     forges: u64,
-    /// In every view change, claims the proposal that the fewest members have, to keep the view change from completing.
-    claims_minority_proposal: bool,
+    /// Replaces the evidence in a view change with a composed message of the same type.
+    recomposes: u64,
     /// Drops all messages to some members for a while.
     drops: u64,
+    /// The types of messages that the member's core never sends.
+    muted: MessageTypes,
     alters_numbers: u64,
     /// Corrupts encodings.
     garbles: u64,
@@ -75,15 +87,25 @@ struct Strategy {
 
 impl Strategy {
     fn draw(rng: &mut Rng) -> Self {
-        // Some members concentrate on causing a fork.
+        // Some members send only the messages that the adversary composes.
         if rng.chance(250) {
+            return Self {
+                recomposes: 1000,
+                drops: 1000,
+                ignored: [true; NODES],
+                ..Self::default()
+            };
+        }
+        // Some members equivocate whenever they lead.
+        if rng.chance(500) {
             return Self {
                 equivocates: 1000,
                 commits_early: rng.pick(&[0, 1000]),
                 withholds_commits: rng.pick(&[0, 1000]),
                 forges: rng.between(300, 1000),
-                claims_minority_proposal: rng.chance(250),
-                drops: rng.between(0, 500),
+                recomposes: rng.pick(&[0, 1000]),
+                drops: rng.maybe_rate(500, 500),
+                muted: MessageTypes::draw(rng),
                 ..Self::default()
             };
         }
@@ -94,8 +116,9 @@ impl Strategy {
             withholds_commits: rate(1000),
             corrupts_votes: rate(200),
             forges: rate(1000),
-            claims_minority_proposal: false,
+            recomposes: rate(1000),
             drops: rate(600),
+            muted: MessageTypes::default(),
             alters_numbers: rate(300),
             garbles: rate(50),
             sends_unsolicited: rate(1000),
@@ -118,6 +141,7 @@ impl Adversary {
         let mut rng = Rng::new(seed);
         Self {
             strategies: (0..NODES).map(|_| Strategy::draw(&mut rng)).collect(),
+            plan: Plan::draw(&mut rng),
             rng,
             forks: BTreeMap::new(),
             view_data: VecDeque::new(),
@@ -132,22 +156,21 @@ impl Adversary {
         &self.strategies[node]
     }
 
-    /// Records a message that a Byzantine member has received.
-    pub(super) fn observe(&mut self, payload: &Bytes) {
-        let message = Message::decode(payload.clone()).ok();
-        match message.and_then(|message| message.content) {
-            Some(Content::ViewData(signed)) => remember(&mut self.view_data, signed),
-            Some(Content::NewView(message)) => {
+    /// Records a message of an honest member.
+    pub(super) fn observe(&mut self, content: &Content) {
+        match content.clone() {
+            Content::ViewData(signed) => remember(&mut self.view_data, signed),
+            Content::NewView(message) => {
                 for signed in message.signed_view_data {
                     remember(&mut self.view_data, signed);
                 }
             }
-            Some(Content::PrePrepare(message)) => {
+            Content::PrePrepare(message) => {
                 if let Some(proposal) = message.proposal {
                     remember(&mut self.proposals, proposal);
                 }
             }
-            Some(Content::Commit(message)) => {
+            Content::Commit(message) => {
                 if let Some(signature) = message.signature {
                     remember(&mut self.signatures, (message.digest, signature));
                 }
@@ -165,6 +188,9 @@ impl Adversary {
             return Vec::new();
         };
         remember(&mut self.sent, payload.clone());
+        if let Content::PrePrepare(_) = content {
+            self.observe(&content);
+        }
         if self.strategies[sender.node].ignored[receiver] {
             return Vec::new();
         }
@@ -200,14 +226,30 @@ fn remember<T>(history: &mut VecDeque<T>, item: T) {
 
 impl World<Bft> {
     /// Sends the adversary's replacement for a message of a Byzantine node's core.
-    pub(super) fn send_tampered(&mut self, node: usize, receiver: usize, kind: MessageKind, payload: &Bytes) {
+    pub(super) fn send_tampered(
+        &mut self,
+        node: usize,
+        receiver: usize,
+        kind: MessageKind,
+        payload: &Bytes,
+    ) -> SimResult {
+        if self.protocol.adversary.strategies[node].muted.matches(payload) {
+            return Ok(());
+        }
+        if self
+            .rng
+            .chance(self.protocol.adversary.strategies[node].recomposes)
+            && self.recompose(node, receiver, payload)?
+        {
+            return Ok(());
+        }
         let Some(Process {
             member: Some(member),
             state,
             ..
         }) = &self.nodes[node].process
         else {
-            return;
+            return Ok(());
         };
         let sender = Sender {
             node,
@@ -218,6 +260,16 @@ impl World<Bft> {
         for payload in self.protocol.adversary.tamper(&sender, receiver, payload) {
             self.transmit_payload(node, receiver, kind, payload);
         }
+        Ok(())
+    }
+
+    /// Follows the adversary's plan at random intervals, in all phases.
+    pub(super) fn schedule_plan(&mut self) {
+        let delay = self.rng.millis(20, 500);
+        self.schedule(delay, |world| {
+            world.schedule_plan();
+            world.follow_plan()
+        });
     }
 
     /// Periodically sends messages that the Byzantine node's core has not produced.

@@ -102,7 +102,7 @@ impl Adversary {
                 match (self.rng.index(3), &mut message.signature) {
                     (0, _) => message.digest = digest(&mut self.rng),
                     (1, Some(signature)) => signature.value = Bytes::from_static(b"forged"),
-                    (_, Some(signature)) => signature.signer = 1 + self.rng.next_u64() % 7,
+                    (_, Some(signature)) => signature.signer = 1 + self.rng.next_u64() % 10,
                     (_, None) => {}
                 }
                 Content::Commit(message)
@@ -125,11 +125,6 @@ fn prepare((view, seq): (u64, u64), assist: bool, proposal: &Proposal) -> Conten
 impl Equivocation {
     pub(super) fn proposals(&self) -> &[Proposal] {
         &self.proposals
-    }
-
-    pub(super) fn shown_to_fewest(&self) -> &Proposal {
-        let second = self.shown.iter().filter(|shown| **shown == 1).count();
-        &self.proposals[usize::from(2 * second <= NODES)]
     }
 
     /// Returns `None` for a config block, which has no valid alternative.
@@ -170,7 +165,7 @@ fn shown(rng: &mut Rng) -> [usize; NODES] {
 }
 
 /// Reorders, drops, duplicates, forges or replaces entries.
-fn other_entries(mut entries: Vec<Bytes>, envelopes: usize, rng: &mut Rng) -> Vec<Bytes> {
+pub(super) fn other_entries(mut entries: Vec<Bytes>, envelopes: usize, rng: &mut Rng) -> Vec<Bytes> {
     let known = &Material::get().envelopes[..envelopes.max(1)];
     match rng.index(6) {
         0 if entries.len() > 1 => entries.reverse(),

@@ -102,6 +102,12 @@ impl OneVote {
         *left = earlier.left.into_values().fold(*left, u64::max);
     }
 
+    /// Returns the highest view in which `node` has voted.
+    pub fn last_view(&self, node: usize) -> Option<u64> {
+        let votes = self.votes.keys().filter(|vote| vote.0 == node);
+        votes.map(|vote| vote.2).max()
+    }
+
     fn votes(
         &mut self,
         node: usize,
@@ -130,7 +136,7 @@ impl OneVote {
 }
 
 /// The view that a Commit was made for.
-fn counts_in(commit: &Commit) -> u64 {
+pub fn counts_in(commit: &Commit) -> u64 {
     let made_for = || {
         let signed = &commit.signature.as_ref()?.msg;
         let header = Reader::new(signed).sequence()?.read(OCTET_STRING)?;

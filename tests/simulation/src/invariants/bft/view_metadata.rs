@@ -1,7 +1,6 @@
 //! Sequence, view and decision count in the block metadata advance without gaps.
 //!
-//! Source: `docs/spec/bft.md` §1.4. Simulated channels use BFT from their first block, so the sequence equals the block
-//! number.
+//! Source: `docs/spec/bft.md` §1.4.
 
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::ViewMetadata;
@@ -18,7 +17,7 @@ pub fn check(block: &Block, before: &ViewMetadata, own: &ViewMetadata) -> Result
     };
     let expected = ViewMetadata {
         view_id: own.view_id.max(before.view_id),
-        latest_sequence: number,
+        latest_sequence: before.latest_sequence + 1,
         decisions_in_view: decisions,
         ..ViewMetadata::default()
     };

@@ -1,0 +1,27 @@
+//! Selects the members that the quorum phase heals.
+
+use super::Bft;
+use crate::kernel::{SimResult, World};
+
+impl World<Bft> {
+    /// Returns random correct members that complete a quorum of every config that the healthy nodes still have to pass.
+    /// A member that has lost data counts as faulty.
+    pub(super) fn missing_quorum(&mut self) -> SimResult<Vec<usize>> {
+        let mut healthy = self.quorum.clone();
+        for rules in self.protocol.configs.clone().iter().rev() {
+            let order = self.rng.permutation(rules.members.len());
+            let nodes = order.into_iter().map(|index| rules.members[index].key.node);
+            let correct = nodes.filter(|node| !self.nodes[*node].is_byzantine && self.wiped != Some(*node));
+            let (present, others): (Vec<_>, Vec<_>) = correct.partition(|node| healthy.contains(node));
+            let missing = rules.core().quorum().saturating_sub(present.len());
+            healthy.extend(others.get(..missing).ok_or("more than f members are faulty")?);
+            if healthy
+                .iter()
+                .any(|node| self.ledger(*node).synced().0 > rules.number.0)
+            {
+                break;
+            }
+        }
+        Ok(healthy.split_off(self.quorum.len()))
+    }
+}
