@@ -145,6 +145,9 @@ impl World<Bft> {
 
     /// Returns the nodes from which `node` can fetch blocks, in random order.
     fn sources(&mut self, node: usize) -> Vec<usize> {
+        if self.in_fault_phase && self.rng.chance(self.protocol.options.fetch_failures) {
+            return Vec::new();
+        }
         let mut sources = self.rng.permutation(NODES);
         sources.retain(|other| *other != node && self.run_of(*other).is_some() && self.reaches(node, *other));
         sources

@@ -17,6 +17,8 @@ pub(super) struct BftOptions {
     pub(super) wipe: Option<Wipe>,
     /// Whether a Byzantine node floods a member at the end of the fault phase.
     pub(super) flood: bool,
+    /// Rate of fetches that reach no source.
+    pub(super) fetch_failures: u64,
     /// Whether the channel has migrated from Raft.
     pub(super) is_migrated: bool,
     /// The message size limit in the nodes' own settings.
@@ -78,6 +80,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         validation,
         wipe,
         flood: byzantine > 0 && rng.chance(30),
+        fetch_failures: rng.pick(&[0, 300, 700]),
         is_migrated: rng.chance(200),
         receive_bytes_max: rng.pick(&[2_000, 100 << 20]),
     };

@@ -171,7 +171,7 @@ pub(super) fn other_entries(mut entries: Vec<Bytes>, envelopes: usize, rng: &mut
         0 if entries.len() > 1 => entries.reverse(),
         1 if entries.len() > 1 => drop(entries.pop()),
         2 => entries.extend(entries.first().cloned()),
-        3 => entries.extend(unsigned(&known[rng.index(known.len())])),
+        3 | 4 => entries.extend(unsigned(&known[rng.index(known.len())])),
         _ => entries = vec![known[rng.index(known.len())].clone()],
     }
     entries
