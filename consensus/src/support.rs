@@ -170,14 +170,6 @@ pub(crate) fn find_block(
     support.block(number).map_err(BlockReadError::Unreadable)
 }
 
-/// Reads a block that must exist.
-pub(crate) fn read_block(
-    support: &dyn ConsenterSupport,
-    number: BlockNumber,
-) -> Result<Block, BlockReadError> {
-    find_block(support, number)?.ok_or(BlockReadError::Missing(number))
-}
-
 /// Why a block was not written. Whether it is in the ledger is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot write block {}: {reason}", number.0)]

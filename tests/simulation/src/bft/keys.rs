@@ -61,10 +61,10 @@ fn issue(ca: &Signer, seed: u8) -> (Signer, Bytes) {
     let old = template.public_key().as_bytes();
     let offset = der.windows(old.len()).position(|window| window == old);
     der[offset.expect("the public key")..][..old.len()].copy_from_slice(signer.public_key().as_bytes());
-    let signed = Reader::new(&der)
+    let body = Reader::new(&der)
         .sequence()
         .and_then(|mut fields| fields.element());
-    let signature = ca.sign(signed.expect("a certificate"));
+    let signature = ca.sign(body.expect("a certificate"));
     der.truncate(der.len() - signature.len());
     der.extend(signature);
     let certificate = Certificate::from_der(&der).expect("a certificate");
