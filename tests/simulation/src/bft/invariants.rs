@@ -227,7 +227,7 @@ impl World<Bft> {
             Content::Prepare(vote) => {
                 invariants
                     .decided
-                    .voted(run.node, vote.view, vote.seq, &vote.digest)?
+                    .voted(run.node, vote.view, vote.seq, &vote.digest)?;
             }
             Content::Commit(vote) => self.check_commit(run.node, &vote)?,
             Content::PrePrepare(message) => {
