@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use tempfile::TempDir;
+use tests::fixture::clients::until;
 use tests::fixture::cluster::check::TIMEOUT;
 
 /// The image is sparse, and filling the disk allocates no memory.
@@ -169,10 +170,11 @@ pub(crate) async fn power_failure_loses_only_unsynced_writes() {
 
 pub(crate) async fn full_disk_rejects_writes_until_it_is_freed() {
     let disk = Disk::new();
-    let write = || tokio::fs::write(disk.root().join("file"), [1; 8192]);
+    let write = || fs::write(disk.root().join("file"), [1; 8192]);
     disk.fill();
-    let error = write().await.expect_err("the disk should be full");
+    let error = write().expect_err("the disk should be full");
     assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
     disk.free();
-    write().await.expect("the disk should have free space");
+    // The kernel may release the blocks of a removed file after the removal has returned.
+    until("free space", TIMEOUT, || write().is_ok()).await;
 }
