@@ -57,7 +57,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     // Short timeouts cause elections with several candidates.
     let election_ticks = rng.pick(&[3, 3, 4, 5, 7, 10]);
     let membership = rng.chance(600);
-    let fault_duration = rng.millis(6_000, 20_000);
+    let fault_duration = rng.millis(8_000, 25_000);
     let channel = ChannelOptions::draw(rng, election_ticks);
     let links = LinkQuality {
         delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 200, 400]))),
