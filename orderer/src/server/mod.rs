@@ -184,7 +184,7 @@ async fn prepare_with_retries(
     metrics: &Arc<Metrics>,
     signals: &mut Signals,
 ) -> Result<Option<Node>, RunError> {
-    let (began, (mut delay, delay_max)) = (Instant::now(), START_RETRY_DELAYS);
+    let (mut began, (mut delay, delay_max)) = (Instant::now(), START_RETRY_DELAYS);
     loop {
         match Node::prepare(config, Arc::clone(metrics)).await {
             Err(error) if error.is_hsm_outage() && began.elapsed() < HSM_WAIT_TIMEOUT => {
@@ -192,6 +192,7 @@ async fn prepare_with_retries(
             }
             Err(error @ RunError::LogDiskFull(_)) => {
                 tracing::warn!(target: LOGGER, "waiting for free disk space, next attempt in {delay:?}: {error}");
+                began = Instant::now();
             }
             prepared => return prepared.map(Some),
         }
