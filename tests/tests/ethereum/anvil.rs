@@ -98,12 +98,12 @@ impl Anvil {
 
     async fn deploy(&self, channel: &ChannelTag, voters: &[&str]) -> Value {
         let escrow: Value = serde_json::from_str(ESCROW).expect("the compiled contract");
-        let mut data = escrow["bytecode"].as_str().expect("bytecode").to_owned();
+        let bytecode = escrow["bytecode"].as_str().expect("bytecode");
         // An array is encoded as its offset, followed by its length.
-        data += &format!("{}{:064x}{:064x}", hex::encode(channel.0), 64, voters.len());
-        for voter in voters {
-            data += &format!("{:0>64}{:064x}", voter.trim_start_matches("0x"), 1);
-        }
+        let head = format!("{}{:064x}{:064x}", hex::encode(channel.0), 64, voters.len());
+        let encode = |voter: &&str| format!("{:0>64}{:064x}", voter.trim_start_matches("0x"), 1);
+        let voters: Vec<_> = voters.iter().map(encode).collect();
+        let data = [bytecode, &head, &voters.concat()].concat();
         let transaction = json!([{"from": DEPOSITOR, "data": data}]);
         let hash = self.rpc.ask("eth_sendTransaction", transaction).await;
         until("the contract is there", async || {

@@ -267,7 +267,7 @@ pub(crate) async fn vote(folder: &Path) {
             .expect("the listener should be registered");
     }
     eprintln!("{READY}");
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Reports fake deposits to the Byzantine voter's own account.

@@ -10,7 +10,7 @@ use tests::fixture::cluster::walk::{Restarts, restart_under_load, walk};
 /// With the channel's own tick interval, an election takes at least five seconds and would dominate a restart.
 const QUICK_TICKS: (&str, &str) = ("ORDERER_CONSENSUS_TICKINTERVALOVERRIDE", "50ms");
 
-async fn three_nodes(keys: KeySet, file: SettingsFile, variables: &[(&str, &str)]) -> (Net, Cluster) {
+fn three_nodes(keys: KeySet, file: SettingsFile, variables: &[(&str, &str)]) -> (Net, Cluster) {
     let net = Net::new(3);
     let variables = variables
         .iter()
@@ -26,12 +26,12 @@ async fn three_nodes(keys: KeySet, file: SettingsFile, variables: &[(&str, &str)
 }
 
 pub(crate) async fn three_ecdsa_nodes_run_with_shipped_sample() {
-    let (_net, mut cluster) = three_nodes(KeySet::Ecdsa, SettingsFile::Shipped, &[]).await;
+    let (_net, mut cluster) = three_nodes(KeySet::Ecdsa, SettingsFile::Shipped, &[]);
     walk(&mut cluster, KeySet::Ecdsa).await;
 }
 
 pub(crate) async fn three_ed25519_nodes_run_with_fabric_style_sample() {
-    let (_net, mut cluster) = three_nodes(KeySet::Ed25519, SettingsFile::SampleLike, &[QUICK_TICKS]).await;
+    let (_net, mut cluster) = three_nodes(KeySet::Ed25519, SettingsFile::SampleLike, &[QUICK_TICKS]);
     walk(&mut cluster, KeySet::Ed25519).await;
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn simultaneous_restarts_of_three_nodes_lose_nothing() {
         acknowledged: 50,
         level: Acknowledge::Committed,
     };
-    let (_net, mut cluster) = three_nodes(KeySet::Ecdsa, SettingsFile::Shipped, &[QUICK_TICKS]).await;
+    let (_net, mut cluster) = three_nodes(KeySet::Ecdsa, SettingsFile::Shipped, &[QUICK_TICKS]);
     let all = cluster.all();
     cluster.launch(&all);
     cluster.join(&all).await;

@@ -20,7 +20,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
 const PAUSED: &str = "intake is paused until disk space is available: disk full while writing";
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
 
@@ -183,7 +183,9 @@ pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
     let others = [(full + 1) % 3, (full + 2) % 3];
     let member = &cluster.members[full];
     let fillers = [member.data_folder(), member.wal_folder()].map(|folder| folder.join("filler"));
-    fillers.iter().for_each(|filler| fill(filler));
+    for filler in &fillers {
+        fill(filler);
+    }
     cluster.leader_other_than(full).await;
     load.goes_on(GOES_ON).await;
     cluster.orders(&others, &oracle).await;
