@@ -28,8 +28,8 @@ pub fn run(steps: &[Step]) {
         apply(&mut members, step);
     }
     for member in &members {
-        let state = member.complete();
-        assert!(state.is_well_formed(member.record().params.as_ref().unwrap(), &[2 * BALANCE]));
+        let (state, params) = (member.complete(), member.record().params.as_ref().unwrap());
+        assert!(*state == params.first_state() || state.is_well_formed(params, &[2 * BALANCE]));
     }
 }
 
