@@ -127,6 +127,7 @@ impl World<Bft> {
             let decision = |block: &Block| Decision::of_block(block, config.sequence).map_err(violation);
             view_metadata::check(
                 block,
+                self.protocol.configs[0].number,
                 &decision(previous)?.metadata(),
                 &decision(block)?.metadata(),
             )?;

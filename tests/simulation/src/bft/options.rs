@@ -31,7 +31,13 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let tolerated = faulty_max(members);
     let byzantine = rng.index(tolerated + 1).max(rng.index(tolerated + 1));
     let fault_duration = rng.millis(6_000, 20_000);
-    let settings = draw_settings(rng);
+    let updates = rng.maybe_interval(500, 800, 5_000);
+    let mut settings = draw_settings(rng);
+    // A config block does not fit into a small batch.
+    let has_small_batches = updates.is_none() && rng.chance(600);
+    if has_small_batches {
+        settings.batch = draw_small_batch(rng);
+    }
     let links = LinkQuality {
         delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 150, 400]))),
         loss: rng.maybe_rate(500, 100),
@@ -55,7 +61,6 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         (Fault::Halt, halts),
     ];
     let slow_disks = rng.maybe_interval(300, 1_000, 6_000);
-    let updates = rng.maybe_interval(500, 2_000, 6_000);
     let membership = updates.is_some() && rng.chance(700);
     let wipe = (byzantine < tolerated && rng.chance(700))
         .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::RestoreDisk]));
@@ -79,7 +84,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         settings,
         validation,
         wipe,
-        flood: byzantine > 0 && rng.chance(30),
+        flood: byzantine > 0 && rng.chance(100),
         fetch_failures: rng.pick(&[0, 300, 700]),
         is_migrated: rng.chance(200),
         receive_bytes_max: rng.pick(&[2_000, 100 << 20]),
@@ -95,12 +100,21 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         crash_after_vote,
         updates,
         membership,
-        burst_interval: rng.millis(100, 800),
-        burst_max: rng.between(1, 6),
+        burst_interval: rng.millis(50, 800),
+        burst_max: rng.between(1, 6) + if has_small_batches { 4 } else { 0 },
         broadcasts: Some(rng.pick(&[0, 300, 1000])),
         repeats: rng.maybe_rate(500, 150),
     };
     (common, bft)
+}
+
+/// Returns limits under which a batch is full by size before it is full by count. BFT allows no limit below 10,240 bytes.
+fn draw_small_batch(rng: &mut Rng) -> BatchSize {
+    BatchSize {
+        max_message_count: 20,
+        absolute_max_bytes: rng.between_u32(10_240, 14_000),
+        preferred_max_bytes: 10_000,
+    }
 }
 
 /// Timeouts are short, so that a short simulation covers many events. Some timeouts are short enough to depose honest
