@@ -150,6 +150,7 @@ impl World<Bft> {
         }
         let mut sources = self.rng.permutation(NODES);
         sources.retain(|other| *other != node && self.run_of(*other).is_some() && self.reaches(node, *other));
+        sources.retain(|other| !self.is_cut_off(node, *other));
         sources
     }
 

@@ -163,6 +163,9 @@ impl World<Bft> {
     }
 
     pub(super) fn receive(&mut self, run: Run, sender: usize, message: ClusterMessage) -> SimResult {
+        if self.is_cut_off(sender, run.node) {
+            return Ok(());
+        }
         let Some(from) = self.authenticate(run.node, sender) else {
             return Ok(());
         };

@@ -11,7 +11,7 @@
 //! | `node`, `lifecycle` | a node's state; starting, joining and leaving |
 //! | `driver`, `blocks` | executing the core's actions; writing and fetching blocks |
 //! | `adversary` | the behaviour of Byzantine members |
-//! | `faults`, `operator` | data loss, pruning and message filters; config updates |
+//! | `faults`, `operator` | data loss, pruning, long partitions and message filters; config updates |
 //! | `quorum`, `clients` | the members that are healed first; SDK clients |
 //! | `invariants` | feeds the checks in [`crate::invariants::bft`] |
 //! | `format` | trace lines |
@@ -38,6 +38,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use configtx::bft::faulty_max;
 use consensus::bft::core::{Action, BftCore, Event};
 use consensus::bft::request::Request;
 use consensus::ticket::TicketId;
@@ -53,7 +54,7 @@ use adversary::Adversary;
 use cache::Cache;
 use checks::Checks;
 use config::{MemberEntry, Rules};
-use faults::{BftFault, Filter};
+use faults::{BftFault, CutOff, Filter};
 use invariants::BftInvariants;
 use keys::Key;
 use node::{Ledger, MemberState, NodeState};
@@ -72,6 +73,9 @@ pub struct Bft {
     /// All BFT configs that any node has written, oldest first.
     configs: Vec<Arc<Rules>>,
     filter: Filter,
+    /// The members that [`BftFault::CutOffMinority`] hits.
+    minority: Vec<usize>,
+    cut_off: CutOff,
     /// The only node that prunes blocks.
     pruner: Option<usize>,
     adversary: Adversary,
@@ -162,6 +166,16 @@ impl Protocol for Bft {
             migration::write_raft_log(&nodes[entry.key.node], entry.consenter_id()).expect("a working disk");
         }
         let invariants = invariants::common(&initial_ledger);
+        let honest: Vec<_> = members
+            .iter()
+            .copied()
+            .filter(|node| !nodes[*node].is_byzantine)
+            .collect();
+        let minority = faults::draw_minority(&mut rng, &honest, faulty_max(members.len()));
+        let mut adversary = Adversary::new(rng.next_u64());
+        if options.is_steady {
+            adversary.make_steady(&minority);
+        }
         let bft = Self {
             options,
             cache,
@@ -169,7 +183,9 @@ impl Protocol for Bft {
             initial_ledger,
             filter: Filter::default(),
             pruner: None,
-            adversary: Adversary::new(rng.next_u64()),
+            minority,
+            cut_off: CutOff::default(),
+            adversary,
             invariants: BftInvariants::default(),
         };
         let mut world = World::new(rng, common, &order, nodes, invariants, bft);
@@ -244,6 +260,7 @@ impl Protocol for Bft {
             BftFault::Wipe(wipe) => world.lose_data(run.node, wipe)?,
             BftFault::Prune => world.prune(run.node),
             BftFault::Filter => world.start_filter(),
+            BftFault::CutOffMinority => world.cut_off_minority(),
         }
         Ok(())
     }

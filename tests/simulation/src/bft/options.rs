@@ -11,6 +11,9 @@ use crate::kernel::{Fault, LinkQuality, Micros, Options, Rng};
 pub(super) struct BftOptions {
     /// The number of Byzantine members. Byzantine and wiped members together number at most f.
     pub(super) byzantine: usize,
+    /// Whether the faults stay the same for many timeouts: the adversary keeps one plan, and one minority is cut off most of
+    /// the time. Faults that keep changing cancel each other's effects.
+    pub(super) is_steady: bool,
     pub(super) settings: Settings,
     /// Minimum and maximum time to validate a proposal.
     pub(super) validation: (Micros, Micros),
@@ -26,18 +29,28 @@ pub(super) struct BftOptions {
 }
 
 pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
-    let members = rng.pick(&[4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6, 7, 7, 7, 7, 0]);
-    let members = if members == 0 { 8 + rng.index(3) } else { members };
+    let is_steady = rng.chance(200);
+    // Calm seeds lose data and have few other faults. Most other faults cause a view change, which ends a recovery early.
+    let is_calm = !is_steady && rng.chance(150);
+    let members = draw_members(rng, is_steady);
     let tolerated = faulty_max(members);
-    let byzantine = rng.index(tolerated + 1).max(rng.index(tolerated + 1));
-    let fault_duration = rng.millis(6_000, 20_000);
-    let updates = rng.maybe_interval(500, 800, 5_000);
+    let updates = rng.maybe_interval(if is_steady { 0 } else { 600 }, 800, 5_000);
     let mut settings = draw_settings(rng);
     // A config block does not fit into a small batch.
     let has_small_batches = updates.is_none() && rng.chance(600);
     if has_small_batches {
         settings.batch = draw_small_batch(rng);
     }
+    let (byzantine, fault_duration) = if is_steady {
+        // Several consecutive view changes must fit into the fault phase.
+        settings.options.view_change_timeout = millis(rng.between(1_500, 2_500));
+        (tolerated, rng.millis(15_000, 30_000))
+    } else if is_calm {
+        (0, rng.millis(10_000, 20_000))
+    } else {
+        let byzantine = rng.index(tolerated + 1).max(rng.index(tolerated + 1));
+        (byzantine, rng.millis(6_000, 20_000))
+    };
     let links = LinkQuality {
         delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 150, 400]))),
         loss: rng.maybe_rate(500, 100),
@@ -49,38 +62,20 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let clock_drift = rng.maybe_rate(500, 250);
     let crash_in_step = rng.maybe_rate(400, 200);
     let crash_after_vote = rng.maybe_rate(400, 100);
-    let crashes = rng.maybe_interval(600, 1_000, 8_000);
-    let partitions = rng.maybe_interval(500, 1_000, 8_000);
-    let pauses = rng.maybe_interval(300, 1_000, 8_000);
-    let halts = rng.maybe_interval(400, 1_000, 8_000);
-    let mut faults = vec![
-        (Fault::Crash, crashes),
-        (Fault::PowerLoss, rng.maybe_interval(200, 3_000, 12_000)),
-        (Fault::Partition, partitions),
-        (Fault::Pause, pauses),
-        (Fault::Halt, halts),
-    ];
-    let slow_disks = rng.maybe_interval(300, 1_000, 6_000);
+    let mut faults = draw_faults(rng, is_steady);
     let membership = updates.is_some() && rng.chance(700);
-    let wipe = (byzantine < tolerated && rng.chance(700))
-        .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::RestoreDisk]));
+    faults.retain(|_| !is_calm || rng.chance(250));
+    let wipe = (is_calm || byzantine < tolerated && rng.chance(700))
+        .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::RestoreDisk, Wipe::RestoreDisk]));
     faults.extend(wipe.map(|wipe| {
         (
             Fault::Protocol(BftFault::Wipe(wipe)),
             Some(Micros(fault_duration.0 / 4)),
         )
     }));
-    faults.push((Fault::SlowDisk, slow_disks));
-    faults.push((
-        Fault::Protocol(BftFault::Prune),
-        rng.maybe_interval(200, 1_000, 4_000),
-    ));
-    faults.push((
-        Fault::Protocol(BftFault::Filter),
-        rng.maybe_interval(600, 1_000, 6_000),
-    ));
     let bft = BftOptions {
         byzantine,
+        is_steady,
         settings,
         validation,
         wipe,
@@ -89,6 +84,8 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         is_migrated: rng.chance(200),
         receive_bytes_max: rng.pick(&[2_000, 100 << 20]),
     };
+    // Some channels are mostly idle, so that a recovery can complete before the next block.
+    let is_quiet = rng.chance(if is_calm { 800 } else { 50 });
     let common = Options {
         members,
         fault_duration,
@@ -100,7 +97,11 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         crash_after_vote,
         updates,
         membership,
-        burst_interval: rng.millis(50, 800),
+        burst_interval: if is_quiet {
+            rng.millis(1_500, 4_000)
+        } else {
+            rng.millis(50, 800)
+        },
         burst_max: rng.between(1, 6) + if has_small_batches { 4 } else { 0 },
         broadcasts: Some(rng.pick(&[0, 300, 1000])),
         repeats: rng.maybe_rate(500, 150),
@@ -117,13 +118,51 @@ fn draw_small_batch(rng: &mut Rng) -> BatchSize {
     }
 }
 
+/// Returns the recurring faults other than data loss, with their mean intervals.
+fn draw_faults(rng: &mut Rng, is_steady: bool) -> Vec<(Fault<BftFault>, Option<Micros>)> {
+    let cut_offs = if is_steady { 900 } else { 50 };
+    vec![
+        (Fault::Crash, rng.maybe_interval(600, 1_000, 8_000)),
+        (Fault::PowerLoss, rng.maybe_interval(200, 3_000, 12_000)),
+        (Fault::Partition, rng.maybe_interval(500, 1_000, 8_000)),
+        (Fault::Pause, rng.maybe_interval(300, 1_000, 8_000)),
+        (Fault::Halt, rng.maybe_interval(400, 1_000, 8_000)),
+        (Fault::SlowDisk, rng.maybe_interval(300, 1_000, 6_000)),
+        (
+            Fault::Protocol(BftFault::Prune),
+            rng.maybe_interval(200, 1_000, 4_000),
+        ),
+        (
+            Fault::Protocol(BftFault::Filter),
+            rng.maybe_interval(600, 1_000, 6_000),
+        ),
+        (
+            Fault::Protocol(BftFault::CutOffMinority),
+            rng.maybe_interval(cut_offs, 500, 4_000),
+        ),
+    ]
+}
+
+/// Large groups are slow to simulate, so they are rare. Steady seeds prefer groups in which Byzantine members can collude.
+fn draw_members(rng: &mut Rng, is_steady: bool) -> usize {
+    let large = 8 + rng.index(3);
+    if is_steady {
+        rng.pick(&[4, 5, 7, 7, 7, 7, 7, large])
+    } else {
+        rng.pick(&[4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6, 7, 7, 7, 7, large])
+    }
+}
+
+fn millis(millis: u64) -> String {
+    format!("{millis}ms")
+}
+
 /// Timeouts are short, so that a short simulation covers many events. Some timeouts are short enough to depose honest
 /// leaders.
 pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
     let shortest = rng.pick(&[500, 1_500, 1_500]);
     let forward_timeout = rng.between(500, 1_500);
     let resend_interval = rng.between(500, 1_500);
-    let millis = |millis: u64| format!("{millis}ms");
     Settings {
         batch: BatchSize {
             max_message_count: rng.between_u32(1, 12),

@@ -1,7 +1,7 @@
 //! Messages that the adversary composes without a core, from everything that it has observed and every key that it holds.
 //!
 //! All Byzantine members follow one plan: a random set of message types, a random audience and a way to choose numbers. A plan
-//! lasts for a random time, so that its effects accumulate.
+//! lasts for a random time, so that its effects accumulate. In a steady seed, one plan lasts through all phases.
 
 use std::sync::Arc;
 
@@ -38,6 +38,17 @@ enum Move {
     Heartbeat,
 }
 
+const MOVES: [Move; 8] = [
+    Move::ViewChange,
+    Move::ViewData,
+    Move::NewView,
+    Move::Proposal,
+    Move::Prepare,
+    Move::Commit,
+    Move::State,
+    Move::Heartbeat,
+];
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Plan {
     moves: Vec<Move>,
@@ -51,17 +62,31 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn draw(rng: &mut Rng) -> Self {
-        use Move::{Commit, Heartbeat, NewView, Prepare, Proposal, State, ViewChange, ViewData};
-        let moves = [
-            ViewChange, ViewData, NewView, Proposal, Prepare, Commit, State, Heartbeat,
-        ];
         let (variety, reach) = (rng.pick(&[0, 150, 300, 800]), rng.pick(&[500, 700, 1000]));
         Self {
-            moves: moves.into_iter().filter(|_| rng.chance(variety)).collect(),
+            moves: MOVES.into_iter().filter(|_| rng.chance(variety)).collect(),
             audience: (0..NODES).filter(|_| rng.chance(reach)).collect(),
             boundaries: rng.pick(&[0, 0, 100, 1000]),
             boundary: rng.pick(&[0, 1 << 63, u64::MAX - 1, u64::MAX]),
             volatility: rng.pick(&[5, 20, 100]),
+        }
+    }
+
+    /// Returns a plan with few message types that is never replaced. Its audience is usually one side of the long partitions.
+    pub(super) fn steady(rng: &mut Rng, minority: &[usize]) -> Self {
+        let random = Self::draw(rng);
+        let audience = match rng.index(5) {
+            0 => random.audience,
+            1 => minority.to_vec(),
+            _ => (0..NODES).filter(|node| !minority.contains(node)).collect(),
+        };
+        let order = rng.permutation(MOVES.len());
+        Self {
+            moves: order[..=rng.index(4)].iter().map(|index| MOVES[*index]).collect(),
+            audience,
+            boundaries: rng.pick(&[0, 1000]),
+            boundary: random.boundary,
+            volatility: 0,
         }
     }
 
@@ -83,18 +108,21 @@ struct Target {
 }
 
 impl World<Bft> {
-    /// Makes each move of the plan on behalf of each running Byzantine member.
+    /// Makes each move of the plan on behalf of each Byzantine member. Outages and broken links do not stop a steady plan.
     pub(in crate::bft) fn follow_plan(&mut self) -> SimResult {
         if self.rng.chance(self.protocol.adversary.plan.volatility) {
             self.protocol.adversary.plan = Plan::draw(&mut self.rng);
         }
-        let plan = self.protocol.adversary.plan.clone();
+        let (plan, is_steady) = (
+            self.protocol.adversary.plan.clone(),
+            self.protocol.options.is_steady,
+        );
         let Some(target) = self.random_target(&plan)? else {
             return Ok(());
         };
         for sender in target.rules.members.iter().copied() {
             let node = sender.key.node;
-            if !self.nodes[node].is_byzantine || self.run_of(node).is_none() {
+            if !self.nodes[node].is_byzantine || self.run_of(node).is_none() && !is_steady {
                 continue;
             }
             for step in &plan.moves {
@@ -105,7 +133,12 @@ impl World<Bft> {
                     format!("composes for {:?}: {}", plan.audience, format::message(&payload))
                 });
                 for receiver in &plan.audience {
-                    if *receiver != node && self.member_of(*receiver).is_some() {
+                    if *receiver == node || self.member_of(*receiver).is_none() {
+                        continue;
+                    }
+                    if is_steady {
+                        self.deliver_payload(node, *receiver, payload.clone());
+                    } else {
                         self.transmit_payload(node, *receiver, MessageKind::Append, payload.clone());
                     }
                 }

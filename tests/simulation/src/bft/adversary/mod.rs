@@ -44,6 +44,8 @@ const HISTORY_LEN: usize = 60;
 pub(super) struct Adversary {
     rng: Rng,
     plan: Plan,
+    /// Whether the Byzantine cores send nothing after the fault phase.
+    falls_silent: bool,
     /// The strategy of each node.
     strategies: Vec<Strategy>,
     /// The equivocations, keyed by view and sequence.
@@ -142,6 +144,7 @@ impl Adversary {
         Self {
             strategies: (0..NODES).map(|_| Strategy::draw(&mut rng)).collect(),
             plan: Plan::draw(&mut rng),
+            falls_silent: rng.chance(300),
             rng,
             forks: BTreeMap::new(),
             view_data: VecDeque::new(),
@@ -149,6 +152,17 @@ impl Adversary {
             signatures: VecDeque::new(),
             sent: VecDeque::new(),
             own_view_data: VecDeque::new(),
+        }
+    }
+
+    /// Adopts one plan for the whole seed. Usually the Byzantine members then send nothing else.
+    pub(super) fn make_steady(&mut self, minority: &[usize]) {
+        self.plan = Plan::steady(&mut self.rng, minority);
+        if self.rng.chance(700) {
+            self.strategies.fill(Strategy {
+                muted: MessageTypes::all(),
+                ..Strategy::default()
+            });
         }
     }
 
@@ -233,7 +247,9 @@ impl World<Bft> {
         kind: MessageKind,
         payload: &Bytes,
     ) -> SimResult {
-        if self.protocol.adversary.strategies[node].muted.matches(payload) {
+        let adversary = &self.protocol.adversary;
+        if adversary.strategies[node].muted.matches(payload) || adversary.falls_silent && !self.in_fault_phase
+        {
             return Ok(());
         }
         if self
@@ -292,6 +308,15 @@ impl World<Bft> {
             });
             self.transmit_payload(run.node, receiver, MessageKind::Append, payload);
         }
+    }
+
+    /// Delivers a message even if the sender is down or its link is broken. Faults are not obliged to hinder the adversary.
+    fn deliver_payload(&mut self, from: usize, to: usize, payload: Bytes) {
+        let (delay, metadata) = (self.rng.millis(1, 20), Bytes::new());
+        self.schedule_on(to, delay, move |world| match world.run_of(to) {
+            Some(run) => world.receive(run, from, ClusterMessage::Consensus { payload, metadata }),
+            None => Ok(()),
+        });
     }
 
     fn transmit_payload(&mut self, from: usize, to: usize, kind: MessageKind, payload: Bytes) {
