@@ -148,6 +148,8 @@ impl World<Bft> {
         if self.wiped.is_some() || machine.is_byzantine {
             return Ok(());
         }
+        let decided = self.ledger(node).height().0 - 1 - self.protocol.configs[0].number.0;
+        self.protocol.invariants.one_vote.lost_log(node, decided);
         self.crash(node);
         self.record_wipe(node, wipe);
         // A repaired machine often starts before its network works.

@@ -23,6 +23,8 @@ pub struct OneVote {
     votes: BTreeMap<(usize, Kind, u64, u64), String>,
     /// The lowest view that each member may still vote in.
     left: BTreeMap<usize, u64>,
+    /// For each member that has lost its log: its value of `left` at that time, and the last sequence that this applies to.
+    left_before_loss: BTreeMap<usize, (u64, u64)>,
     /// The sender of each block signature.
     signers: BTreeMap<Bytes, usize>,
     /// The earlier votes of members that have lost their disks and have not detected the loss yet.
@@ -66,6 +68,15 @@ impl OneVote {
         }
     }
 
+    /// Records that `node` lost its log when its last decision was at most `decided`. The node cannot know which views it
+    /// had left, and may resume voting in the view of the others (§3.11). It must not do so while its earlier view data can
+    /// count, which is until the others are more than one decision ahead of that view data.
+    pub fn lost_log(&mut self, node: usize, decided: u64) {
+        if let Some(view) = self.left.remove(&node) {
+            self.left_before_loss.insert(node, (view, decided + 2));
+        }
+    }
+
     /// Records that `node` lost its log and its blocks and rejoins with the genesis block. The node cannot distinguish
     /// this from a first join, so it counts towards f until it has [fetched](Self::fetched) a block with one of its
     /// earlier signatures.
@@ -76,6 +87,7 @@ impl OneVote {
                 .extract_if(.., |(voter, ..), _| *voter == node)
                 .collect(),
             left: self.left.remove_entry(&node).into_iter().collect(),
+            left_before_loss: self.left_before_loss.remove_entry(&node).into_iter().collect(),
             signers: self.signers.extract_if(.., |_, signer| *signer == node).collect(),
             forgotten: BTreeMap::new(),
         };
@@ -98,6 +110,7 @@ impl OneVote {
         }
         let earlier = earlier.remove();
         self.votes.extend(earlier.votes);
+        self.left_before_loss.extend(earlier.left_before_loss);
         let left = self.left.entry(node).or_default();
         *left = earlier.left.into_values().fold(*left, u64::max);
     }
@@ -125,6 +138,11 @@ impl OneVote {
             ));
         }
         let left = self.left.get(&node).copied().unwrap_or(0);
+        let before_loss = self
+            .left_before_loss
+            .get(&node)
+            .filter(|(_, last)| sequence <= *last);
+        let left = before_loss.map_or(left, |(view, _)| left.max(*view));
         if view < left {
             return Err(format!(
                 "one_vote: node {node} sends a {kind:?} in view {view}, sequence {sequence}, and has left it for view {left}"
@@ -182,6 +200,16 @@ mod tests {
         let error = votes.sent(0, &prepare(2, "a")).unwrap_err();
         assert!(error.contains("has left it for view 3"), "{error}");
         votes.sent(0, &prepare(3, "a")).unwrap();
+    }
+
+    #[test]
+    fn lost_view_data_binds_while_it_can_count() {
+        for (decided, may_vote) in [(5, false), (4, true)] {
+            let mut votes = OneVote::default();
+            votes.left.insert(0, 3);
+            votes.lost_log(0, decided);
+            assert_eq!(votes.sent(0, &prepare(2, "a")).is_ok(), may_vote);
+        }
     }
 
     #[test]
