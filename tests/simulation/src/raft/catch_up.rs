@@ -17,6 +17,8 @@ use crate::kernel::{Material, Micros, Run, SimResult, World, violation};
 
 pub(super) const PULL_INTERVAL: Micros = Micros::millis(120);
 const BLOCKS_PER_PULL: u64 = 12;
+/// A node that is far behind pulls this fraction of its lag instead. A fixed rate would be slower than ordering.
+const LAG_DIVISOR: u64 = 8;
 
 impl World<Raft> {
     pub(super) fn pull(&mut self, run: Run) -> SimResult {
@@ -42,9 +44,10 @@ impl World<Raft> {
                 Ok(())
             };
         };
+        let count = BLOCKS_PER_PULL.max((self.height(source).0 - height.0) / LAG_DIVISOR);
         let last = target
             .map_or(u64::MAX, |target| target.0)
-            .min(height.0 + BLOCKS_PER_PULL - 1);
+            .min(height.0 + count - 1);
         for number in height.0..=last {
             match self.serve_block(source, BlockNumber(number))? {
                 Some(block) if self.append_pulled(run, &block)? => {}
