@@ -3,9 +3,8 @@
 //! | module | contents |
 //! |---|---|
 //! | [`fixture`] | real processes to test against: binaries, folders, ports, identities, channels |
-//! | [`sim`] | whole Raft and BFT clusters, simulated from a seed |
-//! | [`invariants`] | properties that the simulated clusters must satisfy |
 //! | [`oracle`] | comparison of the responses to clients with the contents of the blocks |
+//! | [`history`] | timed histories of writers and readers, and their checker |
 //!
 //! The test suites are in `tests/tests`, and each suite lists its modules. Run a suite with `cargo suite NAME [WORD]`.
 //!
@@ -16,10 +15,11 @@
 //! | `agents` | members of a channel with their agents: money, payment channels, paid requests |
 //! | `pages` | the commands in the manual, run verbatim |
 //! | `conformance` | the vectors of `tests/vectors`, run through the code paths of the node |
-//! | `simulation` | simulated clusters, one per seed |
+//! | `simulation` | simulated clusters, one per seed; in the crate `simulation` |
 //! | `compatibility` | consistency of the docs with the code: rules and their tests, crate dependencies, links, message texts |
 //! | `hsm` | nodes, `ordain` and agents with their keys in a token; needs `softhsm2` |
 //! | `root` | cut links, full disks, an installation; needs root |
+//! | `chaos` | clusters of real nodes under overlapping random faults; needs root |
 //! | `ethereum` | deposits and redemptions of ether, with a real Ethereum node; needs `anvil` |
 //! | `s3` | an archive on a real S3 server that fails in several ways; needs `weed` |
 //!
@@ -32,6 +32,5 @@
 #![warn(clippy::self_named_module_files)]
 
 pub mod fixture;
-pub mod invariants;
+pub mod history;
 pub mod oracle;
-pub mod sim;

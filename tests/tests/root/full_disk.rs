@@ -20,7 +20,7 @@ use tests::fixture::network::{Network, NetworkSpec};
 use tests::oracle::Oracle;
 
 const PAUSED: &str = "intake is paused until disk space is available: disk full while writing";
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Number of acknowledgements that demonstrates progress.
 const GOES_ON: usize = 100;
 
@@ -183,7 +183,9 @@ pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
     let others = [(full + 1) % 3, (full + 2) % 3];
     let member = &cluster.members[full];
     let fillers = [member.data_folder(), member.wal_folder()].map(|folder| folder.join("filler"));
-    fillers.iter().for_each(|filler| fill(filler));
+    for filler in &fillers {
+        fill(filler);
+    }
     cluster.leader_other_than(full).await;
     load.goes_on(GOES_ON).await;
     cluster.orders(&others, &oracle).await;
@@ -191,6 +193,22 @@ pub(crate) async fn leader_with_suddenly_full_disks_blocks_nobody() {
         fs::remove_file(filler).expect("removed");
     }
     all_agree(&cluster, &oracle, load).await;
+}
+
+/// Opening the log writes the headers of files that are new, or that a power failure has left empty.
+pub(crate) async fn node_started_on_full_log_disk_orders_once_space_is_freed() {
+    let mut cluster = Cluster::new(&ClusterSpec::of(1));
+    let member = &mut cluster.members[0];
+    member.node.set_variable("ORDERER_GENERAL_DISKGUARD_MINFREE", "0");
+    mount_small(&member.wal_folder(), "16m");
+    let filler = member.wal_folder().join("filler");
+    fill(&filler);
+    member.node.launch();
+    member.node.wait_for("StorageFull", TIMEOUT);
+    fs::remove_file(&filler).expect("removed");
+    member.node.wait_until_ready();
+    cluster.join(&[0]).await;
+    cluster.assert_converged(&[0], &oracle()).await;
 }
 
 /// Consumes all free space, until the file is removed.

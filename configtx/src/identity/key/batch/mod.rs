@@ -1,0 +1,138 @@
+//! Batch signature verification.
+//!
+//! | signatures | are verified |
+//! |---|---|
+//! | Ed25519 | together; singly if that fails |
+//! | ECDSA on P-256, by a key that signs often | with a table of the key's multiples |
+//! | all others | singly |
+
+use std::fmt;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use ed25519_dalek::Signature;
+
+use super::ed25519_batch;
+use super::p256_table::{self, Table};
+use super::{Curve, Kind, Pair, SignatureCheck};
+use crate::identity::generation_cache::GenerationCache;
+
+/// At least this many recent keys keep their tables, and at most twice as many (90 MB).
+const KEYS_MAX: usize = 512;
+
+/// Building a table takes about as much time as it saves over this many signatures.
+const SIGNATURES_BEFORE_TABLE: u32 = 24;
+
+/// Verifies signatures in batches, and caches tables for frequently used keys.
+///
+/// A batch may accept a crafted Ed25519 signature that single verification rejects. Use
+/// [`verify_each`](Self::verify_each) for any result that nodes must agree on.
+pub struct BatchVerifier {
+    /// ECDSA keys on P-256, by their points.
+    keys: GenerationCache<Arc<Key>>,
+}
+
+#[derive(Default)]
+struct Key {
+    signatures: AtomicU32,
+    /// `None` if the point is invalid, which cannot happen for a parsed key.
+    table: OnceLock<Option<Table>>,
+}
+
+impl Key {
+    fn table(&self, point: &[u8]) -> Option<&Table> {
+        if self.signatures.load(Ordering::Relaxed) < SIGNATURES_BEFORE_TABLE {
+            self.signatures.fetch_add(1, Ordering::Relaxed);
+            return None;
+        }
+        self.table.get_or_init(|| Table::new(point)).as_ref()
+    }
+}
+
+impl BatchVerifier {
+    /// Returns whether each signature is valid, in the order of `checks`.
+    pub fn verify(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
+        let claims: Vec<_> = checks.iter().map(ed25519_claim).collect();
+        let batch: Vec<_> = claims.iter().flatten().copied().collect();
+        let all_are_good = batch.len() > 1 && ed25519_batch::verify(&batch);
+        let confirmed = claims.iter().zip(self.confirm_by_tables(checks));
+        let confirmed = confirmed.map(|(claim, by_table)| by_table || claim.is_some() && all_are_good);
+        verify_unconfirmed(checks, confirmed)
+    }
+
+    /// The results of [`SignatureCheck::verify`], on which all nodes agree, in the order of `checks`.
+    pub fn verify_each(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
+        verify_unconfirmed(checks, self.confirm_by_tables(checks))
+    }
+
+    /// Verifies signatures with the cached tables. A false result means that the library must still verify the
+    /// signature.
+    fn confirm_by_tables(&self, checks: &[SignatureCheck<'_>]) -> Vec<bool> {
+        let key = |check: &SignatureCheck<'_>| {
+            matches!(check.key.kind, Kind::Ecdsa(Curve::P256, _)).then(|| self.key(&check.key.raw))
+        };
+        let keys: Vec<_> = checks.iter().map(key).collect();
+        let claims = checks.iter().zip(&keys).enumerate();
+        let (positions, claims): (Vec<_>, Vec<_>) = claims
+            .filter_map(|(position, (check, key))| Some((position, p256_claim(check, key.as_ref()?)?)))
+            .unzip();
+        let mut confirmed = vec![false; checks.len()];
+        for (position, is_good) in positions.into_iter().zip(p256_table::verify(&claims)) {
+            confirmed[position] = is_good;
+        }
+        confirmed
+    }
+
+    fn key(&self, point: &[u8]) -> Arc<Key> {
+        self.keys.get(point).unwrap_or_else(|| {
+            let key = Arc::<Key>::default();
+            self.keys.insert(point, Arc::clone(&key));
+            key
+        })
+    }
+}
+
+impl Default for BatchVerifier {
+    fn default() -> Self {
+        Self {
+            keys: GenerationCache::new(KEYS_MAX),
+        }
+    }
+}
+
+impl fmt::Debug for BatchVerifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (young, old) = self.keys.len();
+        write!(f, "BatchVerifier({young} young keys, {old} old)")
+    }
+}
+
+fn verify_unconfirmed(checks: &[SignatureCheck<'_>], confirmed: impl IntoIterator<Item = bool>) -> Vec<bool> {
+    let checks = checks.iter().zip(confirmed);
+    checks
+        .map(|(check, is_confirmed)| is_confirmed || check.verify())
+        .collect()
+}
+
+/// Returns `None` if the key has no table yet, or the signature cannot be valid.
+fn p256_claim<'a>(check: &SignatureCheck<'_>, key: &'a Key) -> Option<p256_table::Claim<'a>> {
+    let table = key.table(&check.key.raw)?;
+    let pair = Pair::read(check.signature).filter(|pair| pair.is_low_s(Curve::P256))?;
+    let digest = check.hash.digest(check.message)?;
+    p256_table::Claim::new(table, digest.as_ref(), &pair.to_fixed(Curve::P256)?)
+}
+
+/// Returns `None` for other algorithms, or if the signature cannot be valid.
+fn ed25519_claim<'a>(check: &SignatureCheck<'a>) -> Option<ed25519_batch::Claim<'a>> {
+    let Kind::Ed25519(Some(key)) = &check.key.kind else {
+        return None;
+    };
+    Some(ed25519_batch::Claim {
+        key,
+        message: check.message,
+        signature: Signature::from_slice(check.signature).ok()?,
+    })
+}
+
+#[cfg(test)]
+mod tests;

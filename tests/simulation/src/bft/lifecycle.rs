@@ -1,0 +1,109 @@
+//! Starting a node, and switching between consenter and follower.
+
+use std::time::Duration;
+
+use consensus::Ended;
+use consensus::bft::core::BftCore;
+use consensus::bft::opening::{InitialState, initial_state};
+
+use super::Bft;
+use super::config::MemberEntry;
+use crate::Bug;
+use crate::kernel::{Member, Micros, Process, Run, SimLog, SimResult, World, has_pending};
+
+/// How long a halting node waits for the others. The short timeout leaves more requests for the next run.
+const HALT_TIMEOUTS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(10)];
+
+impl World<Bft> {
+    pub(super) fn start_process(&mut self, node: usize) -> SimResult {
+        let run = self.next_run(node);
+        let mut checks = self.checks(node, self.ledger(node).current_rules()?, run.number);
+        checks.accepts_any_signature = self.has_bug(Bug::UncheckedSignatures);
+        self.nodes[node].process = Some(Process::new(run, checks));
+        self.log(node, || {
+            format!(
+                "starts, run {}, height {}",
+                run.number,
+                self.ledger(node).height()
+            )
+        });
+        let delay = self.rng.duration((Micros(0), self.nodes[node].tick));
+        self.schedule_for(run, delay, Self::tick);
+        if self.nodes[node].is_byzantine {
+            self.schedule_unsolicited(run, Micros::millis(100));
+        }
+        self.start_chain(run)
+    }
+
+    /// Opens the core if the current config lists the node, and otherwise starts following.
+    pub(super) fn start_chain(&mut self, run: Run) -> SimResult {
+        let node = run.node;
+        let Some(id) = self
+            .state(run)
+            .rules()
+            .entry_of(node)
+            .map(MemberEntry::consenter_id)
+        else {
+            return self.follow(run);
+        };
+        let machine = &self.nodes[node];
+        let Ok((mut log, stored)) = SimLog::open(&machine.disk.root(), Some(machine.disk_generation)) else {
+            return self.disk_failed(run);
+        };
+        self.invariants
+            .durable
+            .reopened(node, &stored, machine.state.ledger.synced());
+        let (seed, mut mark) = (self.rng.next_u64(), None);
+        let opened = initial_state(
+            &self.channel(node),
+            || Ok(stored),
+            |write| mark = Some(write),
+            seed,
+        );
+        let InitialState { mut start, new_log } =
+            opened.map_err(|error| format!("node {node} cannot start: {error}"))?;
+        if let Some(mark) = mark {
+            if self.bug.is_none() && self.wiped != Some(node) && !self.nodes[node].is_byzantine {
+                return Err(format!("node {node} reports its intact log as truncated"));
+            }
+            if log.append(&mark).and_then(|()| log.sync()).is_err() {
+                return self.disk_failed(run);
+            }
+        }
+        start.halt_time = self.rng.pick(&HALT_TIMEOUTS);
+        start.may_have_forgotten &= !self.has_bug(Bug::LostLogVotes);
+        self.log(node, || {
+            let (records, waiting) = (start.records.len(), start.waiting.len());
+            let forgotten = start.may_have_forgotten;
+            format!("becomes consenter {id}: {records} records, {waiting} requests, forgotten: {forgotten}")
+        });
+        let (core, actions) = BftCore::open(start, self.state(run));
+        let mut member = Member::<Bft>::new(id, core, log);
+        member.state.new_log = new_log;
+        self.set_member(run, Some(member));
+        self.execute_all(run, actions)
+    }
+
+    /// Flushes log and ledger, and then drops the core.
+    pub(super) fn end_chain(&mut self, run: Run, ended: &Ended) -> SimResult {
+        let is_halt = *ended == Ended::Halted;
+        let last = self
+            .member(run)
+            .and_then(|member| member.core.last_write(Vec::new()))
+            .filter(|_| is_halt);
+        let has_pending = has_pending(last.as_ref());
+        self.flush_log(run, last.filter(|_| !self.has_bug(Bug::PendingNotSaved)))?;
+        if self.member(run).is_none() {
+            return Ok(()); // the node crashed while flushing
+        }
+        self.sync_ledger(run)?;
+        if is_halt {
+            self.exit(run, has_pending);
+            return Ok(());
+        }
+        self.log(run.node, || format!("becomes a follower: {ended:?}"));
+        self.invariants.acknowledged.run_ended(run);
+        self.set_member(run, None);
+        self.follow(run)
+    }
+}

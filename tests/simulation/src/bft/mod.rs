@@ -1,0 +1,309 @@
+//! BFT under the simulation kernel, with Byzantine members.
+//!
+//! The core, start-up from disk, configs, signatures, the catch-up verifier, the message size limit and the SDK's checks are
+//! production code. For speed, the ledger is in memory, and envelopes are validated by a lookup.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `options`, `config`, `checks` | the parameters that a seed draws; the channel config; validation and signatures |
+//! | `keys`, `cache` | enrolment keys; memoised production functions |
+//! | `migration` | the blocks and logs that Raft leaves behind |
+//! | `node`, `lifecycle` | a node's state; starting, joining and leaving |
+//! | `driver`, `blocks` | executing the core's actions; writing and fetching blocks |
+//! | `adversary` | the behaviour of Byzantine members |
+//! | `faults`, `operator` | data loss, pruning, long partitions and message filters; config updates |
+//! | `quorum`, `clients` | the members that are healed first; SDK clients |
+//! | `invariants` | feeds the checks in [`crate::invariants::bft`] |
+//! | `format` | trace lines |
+
+mod adversary;
+mod blocks;
+mod cache;
+mod checks;
+mod clients;
+mod config;
+mod driver;
+mod faults;
+mod format;
+mod invariants;
+mod keys;
+mod lifecycle;
+mod migration;
+mod node;
+mod operator;
+mod options;
+mod quorum;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use configtx::bft::faulty_max;
+use consensus::bft::core::{Action, BftCore, Event};
+use consensus::bft::request::Request;
+use consensus::ticket::TicketId;
+use consensus::{ClusterMessage, Submission};
+use protos::ConfigSeq;
+
+use super::Bug;
+use super::kernel::{
+    Fault, LinkEvent, Material, Micros, Node, Protocol, RESERVED_ENVELOPES, Rng, Run, SimResult, World,
+    violation,
+};
+use adversary::Adversary;
+use cache::Cache;
+use checks::Checks;
+use config::{MemberEntry, Rules};
+use faults::{BftFault, CutOff, Filter};
+use invariants::BftInvariants;
+use keys::Key;
+use node::{Ledger, MemberState, NodeState};
+use options::BftOptions;
+
+const NODES: usize = 10;
+const CLIENT_INTERVAL: Micros = Micros::millis(700);
+/// How many envelopes are submitted after healing.
+const FRESH_ENVELOPES: usize = 5;
+
+pub struct Bft {
+    options: BftOptions,
+    cache: Arc<Cache>,
+    /// The ledger with which a node joins.
+    initial_ledger: Ledger,
+    /// All BFT configs that any node has written, oldest first.
+    configs: Vec<Arc<Rules>>,
+    filter: Filter,
+    /// The members that [`BftFault::CutOffMinority`] hits.
+    minority: Vec<usize>,
+    cut_off: CutOff,
+    /// The only node that prunes blocks.
+    pruner: Option<usize>,
+    adversary: Adversary,
+    invariants: BftInvariants,
+}
+
+impl World<Bft> {
+    fn checks(&self, node: usize, rules: Arc<Rules>, run: u64) -> Checks {
+        Checks::new(node, rules, Arc::clone(&self.protocol.cache), run)
+    }
+
+    fn newest_rules(&self) -> &Arc<Rules> {
+        self.protocol.configs.last().expect("the first config")
+    }
+
+    fn count_byzantine(&self, members: &[MemberEntry]) -> usize {
+        members
+            .iter()
+            .filter(|member| self.nodes[member.key.node].is_byzantine)
+            .count()
+    }
+}
+
+fn initial_ledger(members: &[MemberEntry], options: &BftOptions, cache: &Arc<Cache>) -> Ledger {
+    let blocks = if options.is_migrated {
+        migration::chain(members, &options.settings, cache).expect("a migrated chain")
+    } else {
+        vec![config::bft_genesis(
+            Material::get().channel.as_str(),
+            members,
+            &options.settings,
+        )]
+    };
+    Ledger::new(blocks.into_iter().map(Arc::new).collect(), Arc::clone(cache))
+}
+
+impl Protocol for Bft {
+    const NAME: &'static str = "bft";
+    const NODES: usize = NODES;
+    const TICK: Micros = Micros::millis(250);
+    /// Several consecutive leaders may be Byzantine, and the view change timeout grows with each of them.
+    const SETTLE_TIMEOUT: Micros = Micros::secs(60);
+    const BYZANTINE: bool = true;
+    const BUGS: &'static [Bug] = &[
+        Bug::PersistedBeforeSync,
+        Bug::ProposalsNotPersisted,
+        Bug::CommitsNotPersisted,
+        Bug::ViewChangesNotPersisted,
+        Bug::LostLogVotes,
+        Bug::UncheckedEntries,
+        Bug::UncheckedProposals,
+        Bug::UncheckedSignatures,
+        Bug::UncheckedSenders,
+        Bug::PendingNotSaved,
+    ];
+
+    type Core = BftCore;
+    type Event = Event;
+    type Action = Action;
+    type Fault = BftFault;
+    type Node = NodeState;
+    type Process = Checks;
+    type Member = MemberState;
+
+    fn world(mut rng: Rng) -> World<Self> {
+        let (common, options) = options::draw(&mut rng);
+        let order = rng.permutation(NODES);
+        let members = &order[..common.members];
+        let entry = |(id, &node)| MemberEntry {
+            id,
+            key: Key { node, generation: 0 },
+        };
+        let entries: Vec<_> = (1..).zip(members).map(entry).collect();
+        let cache = Arc::default();
+        let initial_ledger = initial_ledger(&entries, &options, &cache);
+        // The first leader is often Byzantine.
+        let first = rng.index(2 * members.len()) % (members.len() + 1);
+        let mut nodes = Node::<Self>::all(&mut rng, &common, || NodeState {
+            ledger: initial_ledger.clone(),
+            backup: None,
+            key_generation: 0,
+            acknowledged: BTreeSet::new(),
+        });
+        for node in members.iter().cycle().skip(first).take(options.byzantine) {
+            nodes[*node].is_byzantine = true;
+        }
+        for entry in entries.iter().filter(|_| options.is_migrated) {
+            migration::write_raft_log(&nodes[entry.key.node], entry.consenter_id()).expect("a working disk");
+        }
+        let invariants = invariants::common(&initial_ledger);
+        let honest: Vec<_> = members
+            .iter()
+            .copied()
+            .filter(|node| !nodes[*node].is_byzantine)
+            .collect();
+        let minority = faults::draw_minority(&mut rng, &honest, faulty_max(members.len()));
+        let mut adversary = Adversary::new(rng.next_u64());
+        if options.is_steady {
+            adversary.make_steady(&minority);
+        }
+        let bft = Self {
+            options,
+            cache,
+            configs: vec![initial_ledger.current_rules().expect("a valid config")],
+            initial_ledger,
+            filter: Filter::default(),
+            pruner: None,
+            minority,
+            cut_off: CutOff::default(),
+            adversary,
+            invariants: BftInvariants::default(),
+        };
+        let mut world = World::new(rng, common, &order, nodes, invariants, bft);
+        for (from, to) in world.network.pairs() {
+            world.network.open(world.network.stream(from, to));
+        }
+        world.repeat(Micros::secs(1), CLIENT_INTERVAL, World::tally_responses);
+        world.repeat(Micros::secs(1), CLIENT_INTERVAL, World::read_block);
+        if world.protocol.options.byzantine > 0 {
+            world.schedule_plan();
+        }
+        world
+    }
+
+    fn describe(world: &World<Self>) -> String {
+        let Self {
+            options, adversary, ..
+        } = &world.protocol;
+        let byzantine = (0..NODES).filter(|node| world.nodes[*node].is_byzantine);
+        let strategies = byzantine.map(|node| format!("Byzantine n{node}: {:?}", adversary.strategy(node)));
+        format!("{options:#?}\n{}", strategies.collect::<Vec<_>>().join("\n"))
+    }
+
+    fn format_event(event: &Event) -> String {
+        format::event(event)
+    }
+
+    fn format_action(action: &Action) -> String {
+        format::action(action)
+    }
+
+    fn start(world: &mut World<Self>, node: usize) -> SimResult {
+        world.start_process(node)
+    }
+
+    fn step(world: &mut World<Self>, run: Run, event: Event) -> SimResult<Vec<Action>> {
+        Ok(world.step_core(run, event))
+    }
+
+    fn execute(world: &mut World<Self>, run: Run, action: Action) -> SimResult {
+        world.execute(run, action)
+    }
+
+    fn receive(world: &mut World<Self>, run: Run, from: usize, message: ClusterMessage) -> SimResult {
+        world.receive(run, from, message)
+    }
+
+    fn admit(checks: &Checks, _: &Bytes) -> Option<ConfigSeq> {
+        Some(checks.rules().sequence)
+    }
+
+    fn submit(core: &BftCore, ticket: TicketId, submission: Submission) -> SimResult<Option<Event>> {
+        let request = Request::new(submission).map_err(violation)?;
+        Ok(core.accepts().then_some(Event::Submitted { ticket, request }))
+    }
+
+    fn update_config(world: &mut World<Self>) -> SimResult {
+        world.request_random_change()
+    }
+
+    fn fault_targets(world: &mut World<Self>, fault: Fault<BftFault>) -> Vec<Run> {
+        // Sometimes an operator restarts all nodes.
+        if matches!(fault, Fault::Halt) && world.rng.chance(200) {
+            return world.running();
+        }
+        let running = world.running();
+        world.rng.try_pick(&running).into_iter().collect()
+    }
+
+    fn inject(world: &mut World<Self>, run: Run, fault: BftFault) -> SimResult {
+        match fault {
+            BftFault::Wipe(wipe) => world.lose_data(run.node, wipe)?,
+            BftFault::Prune => world.prune(run.node),
+            BftFault::Filter => world.start_filter(),
+            BftFault::CutOffMinority => world.cut_off_minority(),
+        }
+        Ok(())
+    }
+
+    fn on_crash(world: &mut World<Self>, node: usize) {
+        world.nodes[node].state.ledger.crash(&mut world.rng);
+    }
+
+    fn on_link(world: &mut World<Self>, from: usize, to: usize, event: LinkEvent) {
+        // The core is not notified of stream failures, so a broken stream reopens immediately.
+        if event == LinkEvent::StreamBroken {
+            let stream = world.network.break_stream(from, to);
+            world.network.open(stream);
+        }
+    }
+
+    fn on_heal(world: &mut World<Self>, node: usize) {
+        if world.nodes[node].runs > 0 {
+            world.schedule_start(node, Micros::millis(1));
+        }
+    }
+
+    fn before_healing(world: &mut World<Self>) -> SimResult {
+        if world.protocol.options.flood {
+            world.flood()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn extend_quorum(world: &mut World<Self>) -> SimResult<Vec<usize>> {
+        world.missing_quorum()
+    }
+
+    fn unsettled(world: &World<Self>) -> Option<String> {
+        world.honest().into_iter().find_map(|node| world.divergence(node))
+    }
+
+    fn finish(world: &mut World<Self>) -> SimResult {
+        for envelope in RESERVED_ENVELOPES.take(FRESH_ENVELOPES) {
+            world.broadcast_envelope(envelope)?;
+        }
+        world.settle("after fresh envelopes")?;
+        world.check_ledgers()
+    }
+}

@@ -1,0 +1,189 @@
+//! The parameters that a seed draws. Changing the order of the draws changes the meaning of every seed.
+
+use configtx::bft::faulty_max;
+use protos::wire::orderer::{BatchSize, smartbft};
+
+use super::config::Settings;
+use super::faults::{BftFault, Wipe};
+use crate::kernel::{Fault, LinkQuality, Micros, Options, Rng};
+
+#[derive(Debug)]
+pub(super) struct BftOptions {
+    /// The number of Byzantine members. Byzantine and wiped members together number at most f.
+    pub(super) byzantine: usize,
+    /// Whether the faults stay the same for many timeouts: the adversary keeps one plan, and one minority is cut off most of
+    /// the time. Faults that keep changing cancel each other's effects.
+    pub(super) is_steady: bool,
+    pub(super) settings: Settings,
+    /// Minimum and maximum time to validate a proposal.
+    pub(super) validation: (Micros, Micros),
+    pub(super) wipe: Option<Wipe>,
+    /// Whether a Byzantine node floods a member at the end of the fault phase.
+    pub(super) flood: bool,
+    /// Rate of fetches that reach no source.
+    pub(super) fetch_failures: u64,
+    /// Whether the channel has migrated from Raft.
+    pub(super) is_migrated: bool,
+    /// The message size limit in the nodes' own settings.
+    pub(super) receive_bytes_max: usize,
+}
+
+pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
+    let is_steady = rng.chance(200);
+    // Calm seeds lose data and have few other faults. Most other faults cause a view change, which ends a recovery early.
+    let is_calm = !is_steady && rng.chance(150);
+    let members = draw_members(rng, is_steady);
+    let tolerated = faulty_max(members);
+    let updates = rng.maybe_interval(if is_steady { 0 } else { 600 }, 800, 5_000);
+    let mut settings = draw_settings(rng);
+    // A config block does not fit into a small batch.
+    let has_small_batches = updates.is_none() && rng.chance(600);
+    if has_small_batches {
+        settings.batch = draw_small_batch(rng);
+    }
+    let (byzantine, fault_duration) = if is_steady {
+        // Several consecutive view changes must fit into the fault phase.
+        settings.options.view_change_timeout = millis(rng.between(1_500, 2_500));
+        (tolerated, rng.millis(15_000, 30_000))
+    } else if is_calm {
+        (0, rng.millis(10_000, 20_000))
+    } else {
+        let byzantine = rng.index(tolerated + 1).max(rng.index(tolerated + 1));
+        (byzantine, rng.millis(6_000, 20_000))
+    };
+    let links = LinkQuality {
+        delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 150, 400]))),
+        loss: rng.maybe_rate(500, 100),
+        duplicates: rng.maybe_rate(400, 80),
+        breaks: rng.maybe_rate(300, 40),
+    };
+    let sync = (Micros(100), Micros::millis(rng.pick(&[1, 10, 100])));
+    let validation = (Micros(50), Micros::millis(rng.pick(&[1, 50])));
+    let clock_drift = rng.maybe_rate(500, 250);
+    let crash_in_step = rng.maybe_rate(400, 200);
+    let crash_after_vote = rng.maybe_rate(400, 100);
+    let mut faults = draw_faults(rng, is_steady);
+    let membership = updates.is_some() && rng.chance(700);
+    faults.retain(|_| !is_calm || rng.chance(250));
+    let wipe = (is_calm || byzantine < tolerated && rng.chance(700))
+        .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::RestoreDisk, Wipe::RestoreDisk]));
+    faults.extend(wipe.map(|wipe| {
+        (
+            Fault::Protocol(BftFault::Wipe(wipe)),
+            Some(Micros(fault_duration.0 / 4)),
+        )
+    }));
+    let bft = BftOptions {
+        byzantine,
+        is_steady,
+        settings,
+        validation,
+        wipe,
+        flood: byzantine > 0 && rng.chance(100),
+        fetch_failures: rng.pick(&[0, 300, 700]),
+        is_migrated: rng.chance(200),
+        receive_bytes_max: rng.pick(&[2_000, 100 << 20]),
+    };
+    // Some channels are mostly idle, so that a recovery can complete before the next block.
+    let is_quiet = rng.chance(if is_calm { 800 } else { 50 });
+    let common = Options {
+        members,
+        fault_duration,
+        faults,
+        links,
+        sync,
+        clock_drift,
+        crash_in_step,
+        crash_after_vote,
+        updates,
+        membership,
+        burst_interval: if is_quiet {
+            rng.millis(1_500, 4_000)
+        } else {
+            rng.millis(50, 800)
+        },
+        burst_max: rng.between(1, 6) + if has_small_batches { 4 } else { 0 },
+        broadcasts: Some(rng.pick(&[0, 300, 1000])),
+        repeats: rng.maybe_rate(500, 150),
+    };
+    (common, bft)
+}
+
+/// Returns limits under which a batch is full by size before it is full by count. BFT allows no limit below 10,240 bytes.
+fn draw_small_batch(rng: &mut Rng) -> BatchSize {
+    BatchSize {
+        max_message_count: 20,
+        absolute_max_bytes: rng.between_u32(10_240, 14_000),
+        preferred_max_bytes: 10_000,
+    }
+}
+
+/// Returns the recurring faults other than data loss, with their mean intervals.
+fn draw_faults(rng: &mut Rng, is_steady: bool) -> Vec<(Fault<BftFault>, Option<Micros>)> {
+    let cut_offs = if is_steady { 900 } else { 50 };
+    vec![
+        (Fault::Crash, rng.maybe_interval(600, 1_000, 8_000)),
+        (Fault::PowerLoss, rng.maybe_interval(200, 3_000, 12_000)),
+        (Fault::Partition, rng.maybe_interval(500, 1_000, 8_000)),
+        (Fault::Pause, rng.maybe_interval(300, 1_000, 8_000)),
+        (Fault::Halt, rng.maybe_interval(400, 1_000, 8_000)),
+        (Fault::SlowDisk, rng.maybe_interval(300, 1_000, 6_000)),
+        (
+            Fault::Protocol(BftFault::Prune),
+            rng.maybe_interval(200, 1_000, 4_000),
+        ),
+        (
+            Fault::Protocol(BftFault::Filter),
+            rng.maybe_interval(600, 1_000, 6_000),
+        ),
+        (
+            Fault::Protocol(BftFault::CutOffMinority),
+            rng.maybe_interval(cut_offs, 500, 4_000),
+        ),
+    ]
+}
+
+/// Large groups are slow to simulate, so they are rare. Steady seeds prefer groups in which Byzantine members can collude.
+fn draw_members(rng: &mut Rng, is_steady: bool) -> usize {
+    let large = 8 + rng.index(3);
+    if is_steady {
+        rng.pick(&[4, 5, 7, 7, 7, 7, 7, large])
+    } else {
+        rng.pick(&[4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6, 7, 7, 7, 7, large])
+    }
+}
+
+fn millis(millis: u64) -> String {
+    format!("{millis}ms")
+}
+
+/// Timeouts are short, so that a short simulation covers many events. Some timeouts are short enough to depose honest
+/// leaders.
+pub(super) fn draw_settings(rng: &mut Rng) -> Settings {
+    let shortest = rng.pick(&[500, 1_500, 1_500]);
+    let forward_timeout = rng.between(500, 1_500);
+    let resend_interval = rng.between(500, 1_500);
+    Settings {
+        batch: BatchSize {
+            max_message_count: rng.between_u32(1, 12),
+            // A config block of ten members must fit.
+            absolute_max_bytes: rng.between_u32(120_000, 200_000),
+            preferred_max_bytes: 10_000,
+        },
+        options: smartbft::Options {
+            request_batch_max_interval: millis(rng.between(10, 300)),
+            request_pool_size: rng.pick(&[40, 400]),
+            request_forward_timeout: millis(forward_timeout),
+            request_complain_timeout: millis(rng.between(shortest, 4_000).max(forward_timeout)),
+            request_auto_remove_timeout: "24h".to_owned(),
+            view_change_resend_interval: millis(resend_interval),
+            view_change_timeout: millis(rng.between(shortest + 500, 5_000).max(resend_interval)),
+            leader_heartbeat_timeout: millis(rng.between(shortest, 4_000)),
+            leader_heartbeat_count: rng.between(3, 6),
+            collect_timeout: millis(rng.between(250, 1_000)),
+            sync_on_start: rng.chance(300),
+            speed_up_view_change: rng.chance(300),
+            ..configtx::genesis::bft_options()
+        },
+    }
+}

@@ -1,0 +1,233 @@
+//! Starting a node, and switching between consenter and follower.
+
+use std::time::Duration;
+
+use consensus::Ended;
+use consensus::raft::core::{OpenError, RaftCore, Start};
+use consensus::raft::opening::{self, StartSettings};
+use protos::{BlockNumber, ConsenterId};
+
+use super::catch_up::PULL_INTERVAL;
+use super::config::{consenters, is_raft, lists};
+use super::node::ProcessState;
+use super::wal::NodeWal;
+use super::{Raft, TICK_MILLIS};
+use crate::Bug;
+use crate::kernel::{Material, Member, Process, Run, SimResult, World, has_pending, violation};
+
+const TICK: Duration = Duration::from_millis(TICK_MILLIS);
+/// How long a halting node waits for the others. The short timeout leaves more envelopes for the next run.
+const HALT_TIMEOUTS: [Duration; 2] = [TICK, Duration::from_secs(2)];
+const EVICTION_SUSPICION: Duration = Duration::from_secs(4);
+
+impl World<Raft> {
+    pub(super) fn start_process(&mut self, node: usize) -> SimResult {
+        if !self.protocol.lost_logs.contains_key(&node) {
+            self.nodes[node].state.stale_id = None; // the stale id was kept only in memory
+        }
+        self.nodes[node].state.is_previous_release = self.in_fault_phase
+            && self.rng.chance(self.protocol.options.previous_release)
+            && self.may_run_previous_release(node);
+        let mut opened = self.open_process(node);
+        if opened.is_err() && self.nodes[node].disk.has_stopped() {
+            self.nodes[node].disk.crash();
+            opened = self.open_process(node);
+        }
+        let process = opened.map_err(|error| format!("node {node} does not start: {error}"))?;
+        let (run, height) = (process.run, process.state.store.height());
+        self.nodes[node].process = Some(process);
+        self.log(node, || format!("starts, run {}, height {height}", run.number));
+        // Unsynced blocks may have survived the crash.
+        for number in self.nodes[node].state.synced.0..height.0 {
+            let block = self.state(run).block(BlockNumber(number))?;
+            self.record_durable_block(run, &block)?;
+        }
+        self.schedule_for(run, self.nodes[node].tick, Self::tick);
+        self.schedule_for(run, PULL_INTERVAL, Self::pull);
+        if self.nodes[node].state.joins_late {
+            return self.record_following(run);
+        }
+        self.start_chain(run)
+    }
+
+    fn open_process(&mut self, node: usize) -> SimResult<Process<Raft>> {
+        let run = self.next_run(node);
+        let Raft { genesis, configs, .. } = &self.protocol;
+        let state = ProcessState::open(
+            &self.nodes[node].disk,
+            run,
+            self.certificate(node),
+            genesis,
+            configs,
+        )?;
+        Ok(Process::new(run, state))
+    }
+
+    /// Opens the core, if the current config lists the node and the node may use that id.
+    pub(super) fn start_chain(&mut self, run: Run) -> SimResult {
+        let node = run.node;
+        if self.height(node) < self.nodes[node].state.join_height {
+            return Ok(());
+        }
+        let (stale_id, height) = (self.nodes[node].state.stale_id, self.height(node));
+        let state = self.state(run);
+        if state.role_checked_at.replace(height) == Some(height) || !is_raft(state.checks.rules()) {
+            return Ok(());
+        }
+        let listed_id = state.own_id(&consenters(state.checks.rules())?);
+        if listed_id.is_none() || listed_id == stale_id {
+            self.nodes[node].state.stale_id = listed_id;
+            self.invariants.acknowledged.left_is_lost(node);
+            return self.record_following(run);
+        }
+        // The next start finds the join block in the ledger.
+        self.nodes[node].state.joins_late = false;
+        let opened = self
+            .load_start(run)
+            .and_then(|start| Ok((start, self.wal(node).open().map_err(violation)?.0)));
+        let (start, log) = match opened {
+            Err(_) if self.nodes[node].disk.has_stopped() => return self.disk_failed(run),
+            opened => opened.map_err(|error| format!("node {node} cannot load its chain: {error}"))?,
+        };
+        let (id, stored) = (start.id, &start.log);
+        self.invariants.durable.reopened(node, stored, start.tip.height());
+        let voters = match stored.members.voters.len() {
+            0 => start.config.consenters.len(),
+            voters => voters,
+        };
+        if start.origin.is_some() || stored.identity.as_ref().is_none_or(|own| own.id != id) {
+            self.invariants.acknowledged.left_is_lost(node);
+        }
+        self.log(node, || format!("becomes consenter {id}"));
+        let (core, actions) = match RaftCore::open(start) {
+            Ok(opened) => opened,
+            Err(OpenError::LostLog { .. }) => {
+                self.invariants.acknowledged.left_is_lost(node);
+                self.nodes[node].state.stale_id = Some(id);
+                return self.report_lost_log(node, id, "the loss is recorded in the log");
+            }
+            Err(error) => return Err(format!("node {node} cannot open its core: {error}")),
+        };
+        let mut member = Member::<Raft>::new(id, core, log);
+        member.state.voters = voters;
+        self.set_member(run, Some(member));
+        self.anticipate_end(run, &actions);
+        self.execute_all(run, actions)
+    }
+
+    /// Runs the production startup code on the node's ledger and log.
+    fn load_start(&mut self, run: Run) -> SimResult<Start> {
+        let (seed, incarnation) = (self.rng.next_u64(), self.rng.next_u64());
+        let settings = StartSettings {
+            tick_override: None,
+            eviction_suspicion: EVICTION_SUSPICION,
+            seed,
+            incarnation: if self.has_bug(Bug::ConstantIncarnation) {
+                1
+            } else {
+                incarnation
+            },
+        };
+        let (wal, halt_time) = (self.wal(run.node), self.rng.pick(&HALT_TIMEOUTS));
+        let state = self.state(run);
+        let start = opening::open(state, &state.consenter_metadata()?, &wal, settings).map_err(violation)?;
+        Ok(Start { halt_time, ..start })
+    }
+
+    pub(super) fn wal(&self, node: usize) -> NodeWal {
+        let node = &self.nodes[node];
+        let generation = if self.has_bug(Bug::RestoredDiskVotes) {
+            0
+        } else {
+            node.disk_generation
+        };
+        NodeWal {
+            root: node.disk.root(),
+            generation: (!node.state.is_previous_release).then_some(generation),
+        }
+    }
+
+    /// Records in the log that the ledger will advance beyond the log, as a follower does before it pulls blocks.
+    fn record_following(&mut self, run: Run) -> SimResult {
+        opening::note_pulls(&Material::get().channel, &self.wal(run.node)).or_else(|_| self.disk_failed(run))
+    }
+
+    /// After a rotation, an operator eventually installs the new certificate and restarts the node.
+    pub(super) fn maybe_install_certificate(&mut self, node: usize) -> SimResult {
+        let owned = &Material::get().tls[node];
+        if owned.len() == 1 || !self.rng.chance(30) {
+            return Ok(());
+        }
+        let consenters = self.newest_consenters()?;
+        let listed = owned
+            .iter()
+            .position(|certificate| lists(&consenters, certificate));
+        if let Some(listed) = listed.filter(|listed| *listed != self.nodes[node].state.certificate) {
+            self.nodes[node].state.certificate = listed;
+            self.log(node, || format!("switches to certificate {listed}"));
+            self.crash(node);
+        }
+        Ok(())
+    }
+
+    /// Flushes ledger and log, so that their next owner finds no write in flight, and then drops the core.
+    pub(super) fn end_chain(&mut self, run: Run, ended: &Ended) -> SimResult {
+        let mut last = self
+            .member(run)
+            .and_then(|member| member.core.last_write(Vec::new()));
+        let has_pending = has_pending(last.as_ref());
+        match (self.bug, last.as_mut().map(|write| &mut write.saved)) {
+            (Some(Bug::PendingNotSaved), Some(saved)) => *saved = None,
+            (Some(Bug::SavedForwardedAgain), Some(Some(saved))) => saved.incarnation ^= 1,
+            _ => {}
+        }
+        self.flush_blocks(run)?;
+        self.flush_log(run, last)?;
+        let Some(id) = self.member(run).map(|member| member.id) else {
+            return Ok(()); // the node crashed while flushing
+        };
+        match ended {
+            Ended::Halted => {
+                self.reconnect_all(run.node);
+                self.exit(run, has_pending);
+            }
+            Ended::NotMember => self.become_follower(run, id)?,
+            Ended::LostLog { reason } => {
+                self.report_lost_log(run.node, id, reason)?;
+                self.become_follower(run, id)?;
+                self.nodes[run.node].state.stale_id = Some(id);
+            }
+            Ended::OtherType => self.drop_core(run),
+        }
+        Ok(())
+    }
+
+    /// If the node's own config still lists it as `id`, the node remains a follower until a config assigns it another
+    /// id.
+    fn become_follower(&mut self, run: Run, id: ConsenterId) -> SimResult {
+        let state = self.state(run);
+        let listed_id = state.own_id(&consenters(state.checks.rules())?);
+        self.nodes[run.node].state.stale_id = listed_id.filter(|listed| *listed == id);
+        self.drop_core(run);
+        self.record_following(run)
+    }
+
+    fn drop_core(&mut self, run: Run) {
+        self.set_member(run, None);
+        self.state(run).role_checked_at = None;
+        self.invariants.acknowledged.run_ended(run);
+        self.reconnect_all(run.node);
+        self.schedule_for(run, PULL_INTERVAL, Self::pull);
+    }
+
+    /// Notifies the operator of a lost log. A false alarm is a violation.
+    fn report_lost_log(&mut self, node: usize, id: ConsenterId, reason: &str) -> SimResult {
+        if self.nodes[node].state.lost_id < Some(id) {
+            return Err(format!("node {node} reports its intact log as lost: {reason}"));
+        }
+        self.nodes[node].state.has_lost_log = true;
+        self.protocol.lost_logs.insert(node, id);
+        self.protocol.votes.lost_log(node, id);
+        Ok(())
+    }
+}
