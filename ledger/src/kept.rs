@@ -37,14 +37,8 @@ pub(crate) fn mark_name(first: BlockNumber) -> String {
 }
 
 pub(crate) fn read(folder: &dyn Directory, block: BlockNumber) -> Result<SealedBlock, ReadError> {
-    let name = file_name(block);
-    let read = || {
-        let file = folder.open(&name)?;
-        let head = read_head(&*file, 0)?;
-        read_record(&*file, 0, head.record_bytes(), block)
-    };
-    read().map_err(|fault| {
-        let file = folder.path().join(&name);
+    read_file(folder, block).map_err(|fault| {
+        let file = folder.path().join(file_name(block));
         match fault {
             ReadFault::Disk(source) => ReadError::Disk { block, file, source },
             ReadFault::Record(fault) => ReadError::Damaged(Damage {
@@ -55,6 +49,13 @@ pub(crate) fn read(folder: &dyn Directory, block: BlockNumber) -> Result<SealedB
             }),
         }
     })
+}
+
+/// Like [`read`], but the error does not name the file.
+pub(crate) fn read_file(folder: &dyn Directory, block: BlockNumber) -> Result<SealedBlock, ReadFault> {
+    let file = folder.open(&file_name(block))?;
+    let head = read_head(&*file, 0)?;
+    read_record(&*file, 0, head.record_bytes(), block)
 }
 
 /// Writes a kept block. Its name becomes durable with the next sync of the folder.

@@ -57,6 +57,9 @@ pub enum RecordFault {
     /// The file ends inside the record.
     #[error("the record is truncated")]
     Short,
+    /// The record's file does not exist.
+    #[error("the file is missing")]
+    Missing,
     /// Version byte or checksum of the head are wrong.
     #[error("the record header is corrupt")]
     Head,

@@ -24,6 +24,7 @@ use protos::{BlockNumber, Height, SealedBlock};
 use super::record::{HEAD_BYTES, Head, RECORD_BYTES_MAX, RecordFault};
 use super::{RecordLocation, file_name};
 use crate::disk::{Directory, File, read_exact_at};
+use crate::{kept, spare};
 
 /// The Linux error number for a failed disk read.
 const EIO: i32 = 5;
@@ -259,7 +260,7 @@ impl RecoveryScan<'_> {
         let (file, len) = self.enter(first, found)?;
         let first_read = self.at.number;
         let mut locations = Vec::new();
-        let mut torn = None;
+        let mut is_torn = false;
         while let Some(fault) = self.scan(&*file, len, BlockNumber(u64::MAX), &mut |location| {
             locations.push(location);
         })? {
@@ -268,7 +269,7 @@ impl RecoveryScan<'_> {
                 self.known_durable = self.known_durable.max(known.map_err(|source| self.disk(source))?);
             }
             if self.at.number.0 >= self.known_durable.0 {
-                torn = Some(self.cut_torn_tail(&*file, len)?);
+                is_torn = true;
                 break;
             }
             self.skip_in_last_file(&*file, len, fault, &mut |location| locations.push(location))?;
@@ -276,11 +277,41 @@ impl RecoveryScan<'_> {
         if self.at.number.0 < self.known_durable.0 {
             return Err(self.damaged(RecordFault::Short));
         }
+        self.link_to_kept_tip()?;
+        let torn = is_torn.then(|| self.cut_torn_tail(&*file, len)).transpose()?;
         self.check_end()?;
         self.make_durable(&*file, first_read, &locations)
             .map_err(|source| self.disk(source))?;
         locations.into_iter().for_each(found);
         Ok(self.finish(Some(file), torn))
+    }
+
+    /// If the segment files of a pruned chain hold no block, its newest block is a kept one. That block or its spare
+    /// copy must be readable, because the next block links to it.
+    fn link_to_kept_tip(&mut self) -> Result<(), RecoverError> {
+        let is_unlinked = self.at.previous.is_none() && self.damages.is_empty();
+        let Some(block) = Height(self.at.number.0).tip().filter(|_| is_unlinked) else {
+            return Ok(());
+        };
+        let file = self.folder.path().join(kept::file_name(block));
+        let tip = match kept::read_file(self.folder, block) {
+            // Readers treat a block without a file as pruned, and do not look for its copy.
+            Err(ReadFault::Disk(error)) if error.kind() == io::ErrorKind::NotFound => {
+                Err(RecordFault::Missing.into())
+            }
+            read => read.or_else(|fault| spare::read_block(self.folder, block).ok_or(fault)),
+        };
+        let tip = tip.map_err(|fault| match fault {
+            ReadFault::Disk(source) => RecoverError::Disk { file, source },
+            ReadFault::Record(fault) => RecoverError::Damaged(Damage {
+                file,
+                offset: 0,
+                block,
+                fault,
+            }),
+        })?;
+        self.at.previous = Some(*tip.hash());
+        Ok(())
     }
 
     /// Writes the records that are not known to be durable again, and syncs. `locations` begins with block `first`.

@@ -92,6 +92,10 @@ impl BlockStore {
             },
         )?;
         locator.add(&batch);
+        kept::finish_pruning(&*folder, &listing).map_err(|source| StoreError::Disk {
+            file: folder.path(),
+            source,
+        })?;
         locator.set_segments(listing.first, segments.clone());
         let shared = Shared::new(
             channel.clone(),
@@ -286,21 +290,18 @@ impl BlockStore {
     }
 }
 
-/// Finishes an interrupted pruning. A pruned chain always has a segment file. If there is none, the chain has lost its
-/// newest blocks and must not resume from an old block.
+/// A pruned chain always has a segment file. If there is none, the chain has lost its newest blocks and must not resume
+/// from an old block.
 fn check_pruned(folder: &dyn Directory, listing: &Listing) -> Result<(), StoreError> {
     if listing.first > BlockNumber::GENESIS && listing.segments.is_empty() {
         return Err(StoreError::Damaged(Damage {
             file: folder.path().join(segment::file_name(listing.first)),
             offset: 0,
             block: listing.first,
-            fault: RecordFault::Short,
+            fault: RecordFault::Missing,
         }));
     }
-    kept::finish_pruning(folder, listing).map_err(|source| StoreError::Disk {
-        file: folder.path(),
-        source,
-    })
+    Ok(())
 }
 
 /// Builds the reader state for the blocks before `damaged`, which recovery has read or the index lists as durable.

@@ -458,3 +458,69 @@ fn forged_record_inside_torn_block_is_ignored() {
     file.truncate(file.len().unwrap() - 1).unwrap();
     assert_eq!(read_all(&open()), blocks[..2]);
 }
+
+/// A pruned chain of five blocks without an index, whose only segment file holds `content`.
+fn pruned_chain(disk: &SimDisk, content: &[u8]) -> Arc<dyn Directory> {
+    let folder = disk.root().folder("one").unwrap();
+    kept::write(&*folder, &chain(5)[4]).unwrap();
+    let file = folder.create(&segment::file_name(BlockNumber(5))).unwrap();
+    file.write_at(0, &[content]).unwrap();
+    kept::mark(&*folder, BlockNumber::GENESIS, BlockNumber(5)).unwrap();
+    folder
+}
+
+fn record_of(block: &SealedBlock) -> Vec<u8> {
+    let head = Head::of(block.number(), Height(block.number().0), block.bytes()).unwrap();
+    [&head.encode()[..], block.bytes()].concat()
+}
+
+#[test]
+fn unreadable_kept_tip_is_reported_and_nothing_is_deleted() {
+    let name = kept::file_name(BlockNumber(4));
+    let torn = &record_of(&chain(6)[5])[..50];
+    for (content, is_missing) in [(&[][..], false), (&[], true), (torn, false), (torn, true)] {
+        let disk = SimDisk::new(1);
+        let folder = pruned_chain(&disk, content);
+        // An interrupted pruning has left another copy of the block.
+        let leftover = folder.create(&segment::file_name(BlockNumber(4))).unwrap();
+        leftover.write_at(0, &[&record_of(&chain(5)[4])]).unwrap();
+        let file = folder.path().join(&name);
+        let cause = if is_missing {
+            folder.remove_file(&name).unwrap();
+            "the file is missing"
+        } else {
+            disk.flip_bit(&file, 40, 0).unwrap();
+            "block checksum mismatch"
+        };
+        let files = || (folder.list().unwrap().len(), disk.used());
+        let before = files();
+        let Err(StoreError::Damaged(damage)) = try_open(&disk, &Arc::default()) else {
+            panic!("no damage reported with {} bytes: {cause}", content.len());
+        };
+        let expected = format!("block 4 is corrupt in {} at byte 0: {cause}", file.display());
+        assert_eq!(damage.to_string(), expected);
+        assert_eq!(files(), before);
+    }
+}
+
+#[test]
+fn corrupt_kept_tip_is_linked_through_its_spare_copy() {
+    let (disk, blocks) = (SimDisk::new(1), chain(6));
+    let folder = pruned_chain(&disk, &[]);
+    spare::write(&*folder, &blocks[4]).unwrap();
+    let file = folder.path().join(kept::file_name(BlockNumber(4)));
+    disk.flip_bit(&file, 40, 0).unwrap();
+    let mut store = open(&disk);
+    assert_eq!(store.reader().tip().unwrap().as_ref(), Some(&blocks[4]));
+    let fork = store.append(&block(5, &[9; 32]));
+    assert!(matches!(fork, Err(AppendError::BrokenLink { .. })), "{fork:?}");
+    store.append(&blocks[5]).unwrap();
+}
+
+#[test]
+fn pruned_chain_with_readable_tip_opens_without_kept_block() {
+    let (disk, blocks) = (SimDisk::new(1), chain(6));
+    let folder = pruned_chain(&disk, &record_of(&blocks[5]));
+    folder.remove_file(&kept::file_name(BlockNumber(4))).unwrap();
+    assert_eq!(open(&disk).reader().tip().unwrap().as_ref(), blocks.last());
+}

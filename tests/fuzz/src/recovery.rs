@@ -100,10 +100,8 @@ fn recover_ledger(disk: &SimDisk) -> Option<()> {
             let block = accepted(reader.get(number)).flatten();
             assert!(block.is_none_or(|block| block.number() == number));
         }
-        let tip = accepted(reader.tip());
-        // Without a block in the segment files, the tip is a kept block, which recovery does not verify.
-        assert!(tip.is_some() || reader.first().0 == reader.height().0);
-        let previous = tip?.map_or_else(Hash::default, |tip| *tip.hash());
+        let tip = reader.tip().unwrap();
+        let previous = tip.map_or_else(Hash::default, |tip| *tip.hash());
         let next = disk::block(store.next_number(), &previous);
         accepted(store.append(&next))?;
         store.sync().unwrap();
