@@ -42,6 +42,19 @@ struct RecentLocations {
     recent_bytes: u64,
 }
 
+impl RecentLocations {
+    /// The block after the last one in `recent`.
+    fn end(&self) -> BlockNumber {
+        BlockNumber(self.first.0.saturating_add(self.recent.len() as u64))
+    }
+
+    fn restart_at(&mut self, first: BlockNumber) {
+        self.first = first;
+        self.recent.clear();
+        self.recent_bytes = 0;
+    }
+}
+
 impl RecordLocator {
     /// Creates a locator whose index covers the blocks before `first`.
     pub(crate) fn new(channel: ChannelId, index: Arc<dyn Index>, first: BlockNumber) -> Self {
@@ -94,6 +107,15 @@ impl RecordLocator {
         }
     }
 
+    /// Makes `number` the next block to [`add`](Self::add). Any blocks in between are missing, and have no location.
+    pub(crate) fn skip_to(&self, number: BlockNumber) {
+        if self.write().end() != number {
+            // If the index update fails, blocks are found by scanning from the beginning of their file.
+            self.flush_to_index();
+            self.write().restart_at(number);
+        }
+    }
+
     /// Adds the locations that the index lacks. If the update fails, the locations stay in memory.
     ///
     /// Only the one writer of the channel calls this, so nothing is added between the two locks.
@@ -106,9 +128,8 @@ impl RecordLocator {
             return;
         }
         let mut newest = self.write();
-        newest.first = BlockNumber(first.0.saturating_add(locations.len() as u64));
-        newest.recent.clear();
-        newest.recent_bytes = 0;
+        let end = newest.end();
+        newest.restart_at(end);
     }
 
     /// Returns the start of the record of block `number`, or of an earlier record in the same file. The block must be

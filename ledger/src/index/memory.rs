@@ -43,7 +43,9 @@ impl Index for MemoryIndex {
             .and_then(|before| known.get(&BlockNumber(before)));
         let (first, row) = with_last_entry(before.copied(), first, locations);
         let end = BlockNumber(first.0.saturating_add(row.len() as u64));
-        known.retain(|number, _| !(first..end).contains(number));
+        while let Some((&replaced, _)) = known.range(first..end).next() {
+            known.remove(&replaced);
+        }
         known.extend(kept(first, &row));
         Ok(())
     }

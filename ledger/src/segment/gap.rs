@@ -4,7 +4,6 @@ use std::io;
 
 use protos::{BlockNumber, Height};
 
-use super::RecordLocation;
 use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{Damage, RecoverError, RecoveryScan};
 use super::search::{next_head, search_start};
@@ -24,7 +23,6 @@ impl RecoveryScan<'_> {
         len: u64,
         fault: RecordFault,
         next_file: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
     ) -> Result<(), RecoverError> {
         // On a read error, treat the rest of the file as missing.
         let next = next_head(file, self.at.offset, len, self.at.number).unwrap_or_default();
@@ -36,7 +34,7 @@ impl RecoveryScan<'_> {
             self.at.offset = len;
             return Ok(());
         }
-        self.skip_to(number, offset, fault, found)
+        self.skip_to(number, offset, fault)
     }
 
     /// Advances to the next intact head in the active file, if every block before it was durable.
@@ -45,25 +43,23 @@ impl RecoveryScan<'_> {
         file: &dyn File,
         len: u64,
         fault: RecordFault,
-        found: &mut dyn FnMut(RecordLocation),
     ) -> Result<(), RecoverError> {
         let next = next_head(file, self.at.offset, len, self.at.number);
         match next.map_err(|source| self.disk(source))? {
             Some((offset, head)) if head.number.0 <= self.known_durable.0 => {
-                self.skip_to(head.number, offset, fault, found)
+                self.skip_to(head.number, offset, fault)
             }
             _ => Err(self.damaged(fault)),
         }
     }
 
-    /// Resumes with block `number` at `offset`. Each skipped block is passed to `found` with the location of the first
-    /// skipped block, so that reading any of them reports the fault at that location.
+    /// Resumes with block `number` at `offset`. The skipped blocks are not indexed, so the cost does not depend on their
+    /// number. A reader that scans the file for one of them finds the same fault.
     pub(super) fn skip_to(
         &mut self,
         number: BlockNumber,
         offset: u64,
         fault: RecordFault,
-        found: &mut dyn FnMut(RecordLocation),
     ) -> Result<(), RecoverError> {
         let missing = number.0.saturating_sub(self.at.number.0);
         // An intact block that does not link to its predecessor is not disk corruption.
@@ -72,14 +68,6 @@ impl RecoveryScan<'_> {
         }
         if self.damages.len() < DAMAGES_MAX {
             self.damages.push(self.damage(fault));
-        }
-        for _ in 0..missing {
-            // This length is invalid for any file, so the next start also detects the corruption.
-            found(RecordLocation {
-                segment: self.at.segment,
-                offset: self.at.offset,
-                len: u64::MAX,
-            });
         }
         (self.at.number, self.at.offset, self.at.previous) = (number, offset, None);
         Ok(())

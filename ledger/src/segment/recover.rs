@@ -24,6 +24,7 @@ use protos::{BlockNumber, Height, SealedBlock};
 use super::record::{HEAD_BYTES, Head, RECORD_BYTES_MAX, RecordFault};
 use super::{RecordLocation, file_name};
 use crate::disk::{Directory, File, read_exact_at};
+use crate::index::Entry;
 use crate::{kept, spare};
 
 /// The Linux error number for a failed disk read.
@@ -191,13 +192,13 @@ pub(crate) struct RecoveredFiles {
 /// Reads all records starting at `from`, truncates a torn tail, and makes the rest durable.
 ///
 /// `segments` lists all files of the folder in ascending order. `known_durable` is the durable height according to the
-/// index. Each location is passed to `found` in order, once it is durable.
+/// index. Each intact block is passed to `found` in order, once it is durable.
 pub(crate) fn recover(
     folder: &dyn Directory,
     segments: &[BlockNumber],
     from: ScanPosition,
     known_durable: Height,
-    found: &mut dyn FnMut(RecordLocation),
+    found: &mut dyn FnMut(Entry),
 ) -> Result<RecoveredFiles, RecoverError> {
     let mut scan = RecoveryScan {
         folder,
@@ -242,11 +243,11 @@ impl RecoveryScan<'_> {
         &mut self,
         first: BlockNumber,
         next_file: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
+        found: &mut dyn FnMut(Entry),
     ) -> Result<(), RecoverError> {
-        let (file, len) = self.enter(first, found)?;
+        let (file, len) = self.enter(first)?;
         while let Some(fault) = self.scan(&*file, len, next_file, found)? {
-            self.skip_in_complete_file(&*file, len, fault, next_file, found)?;
+            self.skip_in_complete_file(&*file, len, fault, next_file)?;
         }
         Ok(())
     }
@@ -255,14 +256,13 @@ impl RecoveryScan<'_> {
     fn last_file(
         mut self,
         first: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
+        found: &mut dyn FnMut(Entry),
     ) -> Result<RecoveredFiles, RecoverError> {
-        let (file, len) = self.enter(first, found)?;
-        let first_read = self.at.number;
-        let mut locations = Vec::new();
+        let (file, len) = self.enter(first)?;
+        let mut entries = Vec::new();
         let mut is_torn = false;
-        while let Some(fault) = self.scan(&*file, len, BlockNumber(u64::MAX), &mut |location| {
-            locations.push(location);
+        while let Some(fault) = self.scan(&*file, len, BlockNumber(u64::MAX), &mut |entry| {
+            entries.push(entry);
         })? {
             if self.at.number.0 >= self.known_durable.0 {
                 let known = self.known_by_later_records(&*file, len);
@@ -272,7 +272,7 @@ impl RecoveryScan<'_> {
                 is_torn = true;
                 break;
             }
-            self.skip_in_last_file(&*file, len, fault, &mut |location| locations.push(location))?;
+            self.skip_in_last_file(&*file, len, fault)?;
         }
         if self.at.number.0 < self.known_durable.0 {
             return Err(self.damaged(RecordFault::Short));
@@ -280,9 +280,9 @@ impl RecoveryScan<'_> {
         self.link_to_kept_tip()?;
         let torn = is_torn.then(|| self.cut_torn_tail(&*file, len)).transpose()?;
         self.check_end()?;
-        self.make_durable(&*file, first_read, &locations)
+        self.make_durable(&*file, &entries)
             .map_err(|source| self.disk(source))?;
-        locations.into_iter().for_each(found);
+        entries.into_iter().for_each(found);
         Ok(self.finish(Some(file), torn))
     }
 
@@ -314,21 +314,14 @@ impl RecoveryScan<'_> {
         Ok(())
     }
 
-    /// Writes the records that are not known to be durable again, and syncs. `locations` begins with block `first`.
-    fn make_durable(
-        &self,
-        file: &dyn File,
-        first: BlockNumber,
-        locations: &[RecordLocation],
-    ) -> io::Result<()> {
+    /// Writes the records that are not known to be durable again, and syncs.
+    fn make_durable(&self, file: &dyn File, entries: &[Entry]) -> io::Result<()> {
         if self.known_durable.0 <= self.at.segment.0 {
             // Even the file's name may not be durable yet.
             self.folder.sync_dir()?;
         }
-        let known_durable =
-            usize::try_from(self.known_durable.0.saturating_sub(first.0)).unwrap_or(usize::MAX);
-        let unsure = locations.get(known_durable..).unwrap_or_default();
-        for location in unsure {
+        let unsure = &entries[entries.partition_point(|(number, _)| number.0 < self.known_durable.0)..];
+        for (_, location) in unsure {
             let mut bytes = vec![0; usize::try_from(location.len).map_err(io::Error::other)?];
             read_exact_at(file, location.offset, &mut bytes)?;
             file.write_at(location.offset, &[&bytes])?;
@@ -337,14 +330,10 @@ impl RecoveryScan<'_> {
     }
 
     /// Opens the file that begins with `first`, which is the expected block unless an earlier file is missing.
-    fn enter(
-        &mut self,
-        first: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
-    ) -> Result<(Arc<dyn File>, u64), RecoverError> {
+    fn enter(&mut self, first: BlockNumber) -> Result<(Arc<dyn File>, u64), RecoverError> {
         let continues = first == self.at.segment && self.at.offset > 0;
         if !continues && first != self.at.number {
-            self.skip_to(first, 0, RecordFault::Short, found)?;
+            self.skip_to(first, 0, RecordFault::Short)?;
         }
         if !continues {
             self.at.segment = first;
@@ -362,13 +351,14 @@ impl RecoveryScan<'_> {
         file: &dyn File,
         len: u64,
         end: BlockNumber,
-        found: &mut dyn FnMut(RecordLocation),
+        found: &mut dyn FnMut(Entry),
     ) -> Result<Option<RecordFault>, RecoverError> {
         while self.at.offset != len && self.at.number < end {
+            let number = self.at.number;
             match self.at.step(file, len) {
                 Ok((location, durable)) => {
                     self.known_durable = self.known_durable.max(durable);
-                    found(location);
+                    found((number, location));
                 }
                 Err(ReadFault::Record(fault)) => return Ok(Some(fault)),
                 Err(ReadFault::Disk(source)) => return Err(self.disk(source)),

@@ -9,8 +9,10 @@ use super::record::{HEAD_BYTES, Head, RecordFault};
 use super::recover::{ReadFault, read_head};
 use crate::disk::File;
 
-/// The window size for searching a corrupt file.
-const SEARCH_BYTES: usize = 1 << 20;
+/// The first window for searching a corrupt file. It is small because a file can have many short corrupt regions.
+const SEARCH_BYTES_MIN: usize = 4 << 10;
+/// The window doubles up to this size.
+const SEARCH_BYTES_MAX: usize = 1 << 20;
 
 /// Where reading stopped, and why.
 pub(crate) type SearchFault = (RecordStart, ReadFault);
@@ -66,7 +68,7 @@ pub(crate) fn next_head(
     due: BlockNumber,
 ) -> io::Result<Option<(u64, Head)>> {
     let mut from = search_start(file, at, due);
-    let mut window = vec![0; SEARCH_BYTES];
+    let mut window = vec![0; SEARCH_BYTES_MIN];
     while from.saturating_add(HEAD_BYTES as u64) <= len {
         let count = file.read_at(from, &mut window)?;
         let heads = window[..count].windows(HEAD_BYTES).enumerate();
@@ -84,6 +86,62 @@ pub(crate) fn next_head(
         }
         // Overlap the windows, since a head may span their boundary.
         from += (count.max(HEAD_BYTES) - HEAD_BYTES + 1) as u64;
+        window.resize((2 * window.len()).min(SEARCH_BYTES_MAX), 0);
     }
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use protos::Height;
+
+    use super::*;
+    use crate::disk::SimDisk;
+
+    /// A file that counts the bytes that are read from it.
+    #[derive(Debug)]
+    struct CountingFile(Arc<dyn File>, AtomicUsize);
+
+    impl File for CountingFile {
+        fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+            let count = self.0.read_at(offset, buffer)?;
+            self.1.fetch_add(count, Ordering::Relaxed);
+            Ok(count)
+        }
+
+        fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+            self.0.write_at(offset, parts)
+        }
+
+        fn sync(&self) -> io::Result<()> {
+            self.0.sync()
+        }
+
+        fn truncate(&self, len: u64) -> io::Result<()> {
+            self.0.truncate(len)
+        }
+
+        fn len(&self) -> io::Result<u64> {
+            self.0.len()
+        }
+    }
+
+    #[test]
+    fn search_reads_in_proportion_to_the_corrupt_region() {
+        let head = Head::of(BlockNumber(1), Height(1), &[]).unwrap();
+        // Includes every position at which the head spans the end of the first window.
+        for corrupt in (4_060..4_100).chain([30, 50_000]) {
+            let file = SimDisk::new(1).root().create("segment").unwrap();
+            file.write_at(0, &[&vec![0; corrupt], &head.encode(), &vec![0; 200_000]])
+                .unwrap();
+            let file = CountingFile(file, AtomicUsize::new(0));
+            let found = next_head(&file, 0, file.len().unwrap(), BlockNumber(0)).unwrap();
+            assert_eq!(found, Some((corrupt as u64, head)));
+            let read = file.1.into_inner();
+            assert!(read <= 2 * corrupt + 5_000, "read {read} bytes to skip {corrupt}");
+        }
+    }
 }

@@ -77,21 +77,16 @@ impl BlockStore {
         let start = RecoveryStart::from_index(channel, &*folder, &*index, &listing);
         let locator = RecordLocator::new(channel.clone(), Arc::clone(&index), start.from.number);
         let reindexed_from = start.from.number;
-        let mut batch = Vec::new();
         let found = recover(
             &*folder,
             segments,
             start.from,
             start.known_durable,
-            &mut |location| {
-                batch.push(location);
-                if batch.len() == REINDEX_BATCH {
-                    locator.add(&batch);
-                    batch.clear();
-                }
+            &mut |(number, location)| {
+                locator.skip_to(number);
+                locator.add(&[location]);
             },
         )?;
-        locator.add(&batch);
         kept::finish_pruning(&*folder, &listing).map_err(|source| StoreError::Disk {
             file: folder.path(),
             source,
@@ -319,9 +314,6 @@ pub(crate) fn read_before(
     shared.publish(Height(damaged.0));
     Ok(Arc::new(shared))
 }
-
-/// Number of locations that recovery passes to the locator per batch.
-const REINDEX_BATCH: usize = 256;
 
 impl Drop for BlockStore {
     /// Updates the index so that the next start rereads nothing. The factory flushes it once for all channels.

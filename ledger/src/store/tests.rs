@@ -524,3 +524,44 @@ fn pruned_chain_with_readable_tip_opens_without_kept_block() {
     folder.remove_file(&kept::file_name(BlockNumber(4))).unwrap();
     assert_eq!(open(&disk).reader().tip().unwrap().as_ref(), blocks.last());
 }
+
+/// Three blocks, and a later segment file that begins with block `first` and holds `content`.
+fn chain_with_gap(disk: &SimDisk, first: u64, content: &[u8]) -> Arc<dyn Directory> {
+    let mut store = open(disk);
+    append_all(&mut store, &chain(3));
+    store.sync().unwrap();
+    let folder = disk.root().folder("one").unwrap();
+    let file = folder.create(&segment::file_name(BlockNumber(first))).unwrap();
+    file.write_at(0, &[content]).unwrap();
+    folder
+}
+
+#[test]
+fn missing_blocks_are_reported_but_not_indexed() {
+    let (disk, index) = (SimDisk::new(1), Arc::default());
+    let tip = block(10_000, &[1; 32]);
+    chain_with_gap(&disk, 10_000, &record_of(&tip));
+    for start in 0..2 {
+        let store = try_open(&disk, &index).unwrap();
+        let damaged = store.recovery().damaged.iter().map(|damage| damage.block.0);
+        assert_eq!(damaged.collect::<Vec<_>>(), [3], "start {start}");
+        let reader = store.reader();
+        drop(store);
+        assert_eq!(reader.tip().unwrap().as_ref(), Some(&tip));
+        assert_eq!(reader.get(BlockNumber(2)).unwrap().as_ref(), chain(3).last());
+        let error = reader.get(BlockNumber(5_000)).unwrap_err();
+        assert_eq!(error.block(), Some(BlockNumber(3)));
+        let (indexed, _) = index.nearest(&channel(), BlockNumber(9_999)).unwrap().unwrap();
+        assert_eq!(indexed, BlockNumber(2));
+    }
+}
+
+#[test]
+fn chain_opens_again_after_stray_segment_file_is_removed() {
+    let (disk, index) = (SimDisk::new(1), Arc::default());
+    let folder = chain_with_gap(&disk, 10_000, &[]);
+    assert!(matches!(try_open(&disk, &index), Err(StoreError::Damaged(_))));
+    let stray = segment::file_name(BlockNumber(10_000));
+    folder.remove_file(&stray).unwrap();
+    assert_eq!(read_all(&try_open(&disk, &index).unwrap()), chain(3));
+}
