@@ -44,7 +44,7 @@ pub fn is_truncated(
         VoteHistory::OtherType => Vec::new(),
         VoteHistory::Copy | VoteHistory::Nothing => return false,
     };
-    // The blocks come from the ledger, so their sequences need no upper bound.
+    // All of these blocks are in the ledger, so its last sequence is no limit.
     let reach = LogReach::from_records(&records, u64::MAX);
     let mut blocks = newest.iter().rev();
     blocks.any(|block| reach.lacks_vote_for(block, own, &verify))
@@ -310,14 +310,20 @@ mod tests {
             written([write])
         };
         let own = &config([OWN.0]).members[0];
+        let signed_second = Record::Commit(Commit {
+            seq: 2,
+            signature: Some(second.signatures[1].clone()),
+            ..Commit::default()
+        });
         let is_cut = |record, newest: &[Block]| {
             is_truncated(&log(record), own, newest, |signer, message, signature| {
                 TestKeys(OWN.0).verify(signer, message, signature)
             })
         };
         assert!(is_cut(commit(1), &newest));
-        assert!(!is_cut(commit(1), &newest[..1]));
-        assert!(!is_cut(commit(2), &newest), "others decided the third one");
+        assert!(is_cut(commit(2), &newest), "the log has another Commit");
+        assert!(!is_cut(commit(2), &newest[..1]));
+        assert!(!is_cut(signed_second, &newest), "others decided the third one");
         assert!(
             !is_truncated(&log(commit(1)), own, &newest, |_, _, _| false),
             "the signatures are of another key"

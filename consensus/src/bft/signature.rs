@@ -89,6 +89,14 @@ pub(super) fn made_for(signature: &Signature) -> Option<u64> {
     bft::made_for(&IdentifierHeader::decode(header).ok()?.nonce)
 }
 
+/// Whether two block signatures cover the same header and metadata.
+pub(super) fn signs_same_block(one: &Signature, other: &Signature) -> bool {
+    let block = |signature: &Signature| {
+        SignedMessage::read(&signature.msg).map(|signed| (signed.block_header, signed.orderer_metadata))
+    };
+    block(one).is_some_and(|one| Some(one) == block(other))
+}
+
 /// Counts the distinct members with a valid signature in a decision. Only signatures created for the same view count
 /// together.
 pub fn distinct_valid(decision: &Decision, config: &BftConfig, keys: &dyn Keys) -> usize {

@@ -42,7 +42,7 @@ impl Log {
     }
 
     pub(super) fn reach(&self) -> LogReach {
-        self.reach
+        self.reach.clone()
     }
 
     pub(super) fn decided_at_start(&self) -> u64 {

@@ -118,7 +118,7 @@ impl BftCore {
     pub fn open(start: Start, keys: &dyn Keys) -> (Self, Vec<Action>) {
         let ledger = Ledger::new(start.tip);
         let has_records = !start.records.is_empty();
-        let reach = LogReach::from_records(&start.records, ledger.last().latest_sequence.saturating_add(1));
+        let reach = LogReach::from_records(&start.records, ledger.last().latest_sequence);
         let replay = Replay::new(start.records, ledger.last());
         let mut core = Self {
             members: Membership::new(start.config),

@@ -1,6 +1,6 @@
 //! Members that restart from the state of an earlier run.
 
-use protos::wire::smartbftprotos::PrePrepare;
+use protos::wire::smartbftprotos::{PrePrepare, Prepare, ViewChange};
 
 use super::forging::{pre_prepare, state};
 use super::world::*;
@@ -287,6 +287,65 @@ fn wiped_member_joined_with_genesis_does_not_vote_twice() {
     order_two_blocks(&mut world);
     assert_eq!(world.node(4).votes(5).len(), 2);
     assert_eq!(world.node(4).log.identity.clone().unwrap().lost, None);
+}
+
+/// Member 4 has signed block 1 and prepared sequence 2. It rejoins with the genesis block, handles `messages` while it is
+/// partitioned, restarts, and fetches block 1.
+fn assert_silent_after_rejoining(messages: fn(&World) -> Vec<(u64, Content)>) {
+    let mut world = signed_by_4(1);
+    let [first, second] = ["first", "second"].map(|name| proposal_for_4(&world, name));
+    world.forge(1, 4, first);
+    world.run();
+    let voted = world.node(4).votes(2);
+
+    lose_disk_of_4(&mut world, 1, false);
+    world.cut_off(4);
+    world.start(4);
+    for (from, content) in messages(&world) {
+        world.forge(from, 4, content);
+        world.run();
+    }
+    assert!(world.node(4).records().len() > 1 || !world.node(4).votes(1).is_empty());
+    world.crash(4);
+    world.start(4);
+    world.cut.clear();
+    world.ticks(20 * SECOND);
+    assert_eq!(world.node(4).height(), 2);
+    assert!(world.core(4).snapshot().is_silent);
+    world.forge(1, 4, second);
+    world.run();
+    assert_eq!(world.node(4).votes(2), voted);
+}
+
+#[test]
+fn new_prepare_does_not_hide_a_lost_signature() {
+    assert_silent_after_rejoining(|world| vec![(1, proposal_for_4(world, "other"))]);
+}
+
+#[test]
+fn new_commit_does_not_hide_a_lost_signature() {
+    assert_silent_after_rejoining(|world| {
+        let entry = request("other").submission.envelope.into_entry();
+        let proposal = build(&world.core(4).expected(), vec![entry]);
+        let prepare = Content::Prepare(Prepare {
+            seq: 1,
+            digest: digest(&proposal),
+            ..Prepare::default()
+        });
+        let proposal = Content::PrePrepare(pre_prepare(&proposal));
+        vec![(1, proposal), (1, prepare.clone()), (2, prepare)]
+    });
+}
+
+#[test]
+fn new_view_change_does_not_hide_a_lost_signature() {
+    assert_silent_after_rejoining(|_| {
+        let request = Content::ViewChange(ViewChange {
+            next_view: 1,
+            ..ViewChange::default()
+        });
+        vec![(1, request.clone()), (2, request)]
+    });
 }
 
 #[test]
