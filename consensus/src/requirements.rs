@@ -45,18 +45,33 @@ impl Requirements {
 pub const HISTORY_BYTES: usize = 16 << 20;
 
 /// Selects the blocks within [`HISTORY_BYTES`], going back from the newest one.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct HistoryWindow {
     bytes: Option<usize>,
+    bytes_max: usize,
+}
+
+impl Default for HistoryWindow {
+    fn default() -> Self {
+        Self::new(HISTORY_BYTES)
+    }
 }
 
 impl HistoryWindow {
+    /// Creates a window of another size.
+    pub fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes: None,
+            bytes_max,
+        }
+    }
+
     /// Adds the next older block. Returns false if that block is outside the window.
     pub fn includes(&mut self, block: &Block) -> bool {
         let is_newest = self.bytes.is_none();
         let bytes = self.bytes.unwrap_or(0).saturating_add(data_bytes(block));
         self.bytes = Some(bytes);
-        is_newest || bytes <= HISTORY_BYTES
+        is_newest || bytes <= self.bytes_max
     }
 }
 

@@ -27,7 +27,7 @@ use super::request::{Request, RequestId};
 use crate::chain::Submission;
 use crate::consenter::HandleChainError;
 use crate::member::Member;
-use crate::requirements::HistoryWindow;
+use crate::requirements::{HISTORY_BYTES, HistoryWindow};
 use crate::support::{BlockReadError, ConsenterSupport, Keys};
 use crate::wal::{EnvelopeState, LogError, LogState, LogWrite, SavedEnvelopes, Wal};
 
@@ -41,6 +41,11 @@ pub trait StoredChannel: Keys {
     fn ledger_height(&self) -> Height;
     fn stored_block(&self, number: BlockNumber) -> Result<Option<Block>, String>;
     fn own_index(&self, members: &[Member]) -> Option<usize>;
+
+    /// The size of the duplicate window. A simulation reduces it, so that short chains can be pruned.
+    fn history_bytes(&self) -> usize {
+        HISTORY_BYTES
+    }
 }
 
 impl StoredChannel for dyn ConsenterSupport + '_ {
@@ -129,6 +134,7 @@ pub fn initial_state(
         next_record: next_record(&found),
         may_have_forgotten,
         newest_blocks,
+        history_bytes: support.history_bytes(),
         waiting: waiting(support, found.saved),
         halt_time: HALT_TIMEOUT,
         seed,
@@ -183,7 +189,7 @@ fn was_member_before(support: &(impl StoredChannel + ?Sized), newest: &Block) ->
 /// Returns the recent blocks whose requests the core remembers.
 fn newest_blocks(support: &(impl StoredChannel + ?Sized)) -> Vec<Block> {
     let mut blocks = Vec::new();
-    let mut window = HistoryWindow::default();
+    let mut window = HistoryWindow::new(support.history_bytes());
     for number in (1..support.ledger_height().0).rev() {
         let block = match support.stored_block(BlockNumber(number)) {
             Ok(Some(block)) => block,

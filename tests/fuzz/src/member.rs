@@ -88,6 +88,7 @@ static BFT_START: LazyLock<bft::Start> = LazyLock::new(|| {
         next_record: 1,
         may_have_forgotten: false,
         newest_blocks: Vec::new(),
+        history_bytes: consensus::requirements::HISTORY_BYTES,
         waiting: Vec::new(),
         halt_time: Duration::from_secs(2),
         seed: 0,

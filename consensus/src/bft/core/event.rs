@@ -84,9 +84,10 @@ pub struct Start {
     /// The log is missing, a copy, or from an earlier membership in the channel, so this member may have cast votes
     /// that it has no record of. It sends no votes until the other members have decided the next sequence or view.
     pub may_have_forgotten: bool,
-    /// The most recent blocks, oldest first, up to a total of [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
-    /// Their requests are not ordered again.
+    /// The most recent blocks, oldest first, up to a total of `history_bytes`. Their requests are not ordered again.
     pub newest_blocks: Vec<Block>,
+    /// The same on all members. Nodes use [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
+    pub history_bytes: usize,
     /// Requests that were accepted in the previous run and are not yet in a block.
     pub waiting: Vec<Request>,
     /// Time limit for a graceful shutdown.

@@ -10,7 +10,7 @@ use protos::BlockNumber;
 use protos::wire::common::Block;
 
 use crate::bft::request::RequestId;
-use crate::requirements::{HISTORY_BYTES, data_bytes};
+use crate::requirements::data_bytes;
 
 /// The requests of one block.
 #[derive(Clone, Debug)]
@@ -42,9 +42,17 @@ pub(super) struct RequestHistory {
     /// Oldest first.
     blocks: VecDeque<BlockRequests>,
     bytes: usize,
+    bytes_max: usize,
 }
 
 impl RequestHistory {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes_max,
+            ..Self::default()
+        }
+    }
+
     /// Returns the most recent block that contains the request.
     pub(super) fn block_of(&self, id: &RequestId) -> Option<BlockNumber> {
         self.newest.get(id).copied()
@@ -54,7 +62,7 @@ impl RequestHistory {
         self.newest.extend(block.ids.iter().map(|id| (*id, block.number)));
         self.bytes += block.bytes;
         self.blocks.push_back(block);
-        while self.bytes > HISTORY_BYTES && self.blocks.len() > 1 {
+        while self.bytes > self.bytes_max && self.blocks.len() > 1 {
             self.forget_oldest();
         }
     }
@@ -78,6 +86,7 @@ impl RequestHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::requirements::HISTORY_BYTES;
 
     fn block(number: u64, ids: &[u8], bytes: usize) -> BlockRequests {
         let id = |byte: &u8| RequestId {
@@ -93,7 +102,7 @@ mod tests {
 
     #[test]
     fn old_requests_are_evicted_unless_in_later_block() {
-        let mut history = RequestHistory::default();
+        let mut history = RequestHistory::new(HISTORY_BYTES);
         history.add(block(1, &[1, 2], HISTORY_BYTES / 2));
         history.add(block(2, &[2, 3], HISTORY_BYTES / 2));
         history.add(block(3, &[4], 1));
@@ -107,7 +116,7 @@ mod tests {
 
     #[test]
     fn oversized_block_evicts_all_earlier_blocks() {
-        let mut history = RequestHistory::default();
+        let mut history = RequestHistory::new(HISTORY_BYTES);
         history.add(block(1, &[1], 1));
         history.add(block(2, &[2], 2 * HISTORY_BYTES));
         assert_eq!(history.blocks.len(), 1);

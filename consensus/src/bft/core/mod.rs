@@ -124,7 +124,7 @@ impl BftCore {
             members: Membership::new(start.config),
             ledger,
             log: Log::new(start.next_record, start.may_have_forgotten, reach, replay.decided),
-            pool: Pool::default(),
+            pool: Pool::new(start.history_bytes),
             forwarder: Forwarder::default(),
             batcher: Batcher::default(),
             verifier: Verifier::default(),

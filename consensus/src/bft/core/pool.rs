@@ -38,6 +38,13 @@ pub(super) enum RequestError {
 }
 
 impl Pool {
+    pub(super) fn new(history_bytes: usize) -> Self {
+        Self {
+            history: RequestHistory::new(history_bytes),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn queue(&self) -> &RequestQueue {
         &self.queue
     }

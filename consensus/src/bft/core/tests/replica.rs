@@ -54,6 +54,7 @@ impl Replica {
             next_record: log.entries.last().map_or(1, |entry| entry.index + 1),
             may_have_forgotten: false,
             newest_blocks: blocks.clone(),
+            history_bytes: crate::requirements::HISTORY_BYTES,
             waiting: Vec::new(),
             halt_time: Duration::from_secs(10),
             seed: id,

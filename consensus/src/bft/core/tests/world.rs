@@ -174,6 +174,7 @@ impl World {
             next_record: node.log.entries.last().map_or(1, |entry| entry.index + 1),
             may_have_forgotten: node.may_have_forgotten,
             newest_blocks: node.blocks.clone(),
+            history_bytes: crate::requirements::HISTORY_BYTES,
             waiting: waiting.collect(),
             halt_time: Duration::from_secs(10),
             seed: id,

@@ -263,7 +263,7 @@ fn forget_received(core: &mut BftCore) {
     core.new_view = NewViewExchange::default();
     core.sync = Synchronizer::default();
     core.monitor = Monitor::default();
-    core.pool = Pool::default();
+    core.pool = Pool::new(crate::requirements::HISTORY_BYTES);
     core.forwarder = Forwarder::default();
     (core.now, core.heartbeat_at) = (0, 0);
 }
