@@ -248,7 +248,7 @@ pub(crate) async fn in_time<T>(work: impl Future<Output = T>) -> T {
 }
 
 impl TestOrderer {
-    fn serve(listener: TcpListener, chain: &Arc<Chain>, fault: Fault) -> Self {
+    pub(crate) fn serve(listener: TcpListener, chain: &Arc<Chain>, fault: Fault) -> Self {
         Self::serve_over(listener, chain, fault, None)
     }
 

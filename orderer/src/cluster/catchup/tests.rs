@@ -87,6 +87,29 @@ fn member(orderer: &TestOrderer) -> Member {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rejoining_node_fetches_from_former_consenter_missing_in_genesis() {
+    let (chain, listed) = orderers(9, &[Fault::None]).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let former = TestOrderer::serve(listener, &chain, Fault::None);
+    listed[0].kill();
+    let ledger = MemoryLedger::beginning(&chain);
+    let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
+    in_time(source.heights(vec![member(&former)])).await;
+    let first_blocks = async {
+        loop {
+            // A single request may time out on a loaded machine.
+            match source.first_blocks().await {
+                found if found.is_empty() => tokio::time::sleep(Duration::from_millis(100)).await,
+                found => return found,
+            }
+        }
+    };
+    assert_eq!(in_time(first_blocks).await, [*chain.blocks()[1].hash()]);
+    in_time(source.catch_up(BlockNumber(8))).await.unwrap();
+    assert_eq!(ledger.blocks(), chain.blocks());
+}
+
 /// Returns the orderers' chain and a local chain that diverges at block 301.
 async fn forked() -> (Arc<Chain>, Vec<TestOrderer>, Arc<Chain>) {
     let (chain, orderers) = orderers(301, &[Fault::None]).await;
@@ -231,6 +254,7 @@ async fn mutual_tls_fetch_skips_own_endpoint_by_certificate() {
             authorities: vec![pem::parse(authority.pem()).unwrap().into_contents().into()],
         }]),
         anchor: None,
+        extra_sources: Vec::new(),
         has_quorum: false,
     };
     let ledger = MemoryLedger::beginning(&chain);

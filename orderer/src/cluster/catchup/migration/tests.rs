@@ -88,6 +88,7 @@ async fn blocks_forged_under_the_raft_config_are_not_stored() {
             goal: Goal::Through(BlockNumber(42)),
             endpoints: None,
             anchor,
+            extra_sources: Vec::new(),
             has_quorum: anchor.is_some(),
         };
         in_time(drive(job, &mut NoWatcher)).await.unwrap();
