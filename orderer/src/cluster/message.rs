@@ -49,7 +49,7 @@ struct OrderRequest {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum MessageError {
+pub enum MessageError {
     #[error("cannot decode the message: {0}")]
     Decode(#[from] prost::DecodeError),
     #[error("message is neither a Submit nor a Consensus request")]
@@ -65,7 +65,7 @@ fn consensus_message(payload: Bytes, metadata: Bytes) -> Result<ClusterMessage, 
 }
 
 /// Decodes one `StepRequest`: its channel and message. The message shares the memory of `bytes`.
-pub(super) fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
+pub fn decode(bytes: Bytes) -> Result<(String, ClusterMessage), MessageError> {
     match StepRequest::decode(bytes)?.payload {
         Some(Payload::ConsensusRequest(request)) => Ok((
             request.channel,
@@ -106,7 +106,7 @@ pub(super) fn decode_node(bytes: Bytes) -> Result<ClusterMessage, MessageError> 
 
 /// Framed messages to send, in pieces.
 #[derive(Debug, Default)]
-pub(super) struct Outgoing {
+pub struct Outgoing {
     pieces: Vec<Bytes>,
     /// Bytes since the last piece.
     open: BytesMut,
@@ -116,7 +116,7 @@ pub(super) struct Outgoing {
 
 impl Outgoing {
     /// Adds a `StepRequest` with its gRPC prefix.
-    pub(super) fn push(&mut self, channel: &str, message: ClusterMessage) {
+    pub fn push(&mut self, channel: &str, message: ClusterMessage) {
         let channel = channel.to_owned();
         self.count += 1;
         match message {
@@ -171,7 +171,7 @@ impl Outgoing {
         self.count
     }
 
-    pub(super) fn take(&mut self) -> Vec<Bytes> {
+    pub fn take(&mut self) -> Vec<Bytes> {
         self.close_piece();
         (self.bytes, self.count) = (0, 0);
         std::mem::take(&mut self.pieces)

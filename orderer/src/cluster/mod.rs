@@ -44,7 +44,7 @@ mod expiry;
 pub mod ingress;
 mod lane;
 mod link;
-mod message;
+pub mod message;
 mod node_auth;
 pub mod onboarding;
 mod protocol;

@@ -17,6 +17,8 @@ pub enum Bug {
     SavedForwardedAgain,
     /// Raft: all runs of a node share one incarnation, so leaders mistake new envelopes for duplicates.
     ConstantIncarnation,
+    /// Raft: a node ignores the acknowledgement level that a client requests.
+    LevelIgnored,
     /// BFT: accepted proposals are not written to the log.
     ProposalsNotPersisted,
     /// BFT: commits are not written to the log.

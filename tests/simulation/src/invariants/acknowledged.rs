@@ -7,6 +7,8 @@
 //!   times out, because faults end long before the timeout.
 //! - Only a deliberate resubmission may put the same envelope into a block again. On BFT channels, equal submissions
 //!   are one request, which appears once unless a Byzantine leader repeats it.
+//! - On Raft channels, the SDK reports `committed` only after such an outcome, and an envelope that it reports as safe to
+//!   resend is in no block.
 //!
 //! Source: `docs/spec/behaviour.md` §1.5; the two levels in `docs/architecture.md`.
 
@@ -26,6 +28,8 @@ use crate::kernel::Run;
 pub struct Acknowledged {
     /// Number of submissions of each envelope, keyed by [`identity`].
     sent: BTreeMap<Bytes, u64>,
+    /// Number of submissions of each envelope that the SDK has reported as not ordered.
+    not_ordered: BTreeMap<Bytes, u64>,
     promises: BTreeMap<(Run, TicketId), Promise>,
     /// Whether equal submissions count as one request.
     merges_duplicates: bool,
@@ -120,6 +124,24 @@ impl Acknowledged {
         Ok(())
     }
 
+    /// Checks that the SDK may report a submission as committed. Returns the block that must contain it.
+    pub fn reported_committed(&self, run: Run, ticket: TicketId) -> Result<BlockNumber, Violation> {
+        match self.promises.get(&(run, ticket)).map(|promise| &promise.state) {
+            Some(State::InBlock(number)) => Ok(*number),
+            state => Err(format!(
+                "acknowledged: node {}, ticket {}: the SDK reports it as committed, but its state is {state:?}",
+                run.node, ticket.0
+            )),
+        }
+    }
+
+    /// Records that the SDK reports a submission as not ordered, so that the client may resend it.
+    pub fn reported_not_ordered(&mut self, run: Run, ticket: TicketId) {
+        if let Some(promise) = self.promises.get(&(run, ticket)) {
+            *self.not_ordered.entry(promise.identity.clone()).or_default() += 1;
+        }
+    }
+
     /// Records that a run crashed or left the channel. Its pending submissions may be lost, including those resumed
     /// from earlier runs.
     pub fn run_ended(&mut self, run: Run) {
@@ -208,6 +230,16 @@ impl Acknowledged {
                 let name = name(entry);
                 return Err(format!(
                     "acknowledged: {name} was sent {sent} times but ordered {found} times: {blocks:?}"
+                ));
+            }
+            if self
+                .not_ordered
+                .get(entry)
+                .is_some_and(|count| found + count > sent)
+            {
+                return Err(format!(
+                    "acknowledged: the SDK reports {} as not ordered, but it is in a block: {blocks:?}",
+                    name(entry)
                 ));
             }
         }
@@ -398,6 +430,17 @@ mod tests {
         let mut crashed = left();
         crashed.run_ended(next);
         assert_eq!(crashed.check(with.iter()), Ok(()));
+    }
+
+    #[test]
+    fn false_reports_of_the_sdk_are_violations() {
+        let mut checker = checker(&["a", "b"], &[Ok(BlockNumber(1))]);
+        assert_eq!(checker.reported_committed(RUN, TicketId(1)), Ok(BlockNumber(1)));
+        assert!(checker.reported_committed(RUN, TicketId(2)).is_err());
+        checker.run_ended(RUN);
+        checker.reported_not_ordered(RUN, TicketId(2));
+        assert_eq!(checker.check(chain(&[&["genesis"], &["a"]]).iter()), Ok(()));
+        assert!(checker.check(chain(&[&["genesis"], &["a", "b"]]).iter()).is_err());
     }
 
     #[test]

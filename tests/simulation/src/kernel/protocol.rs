@@ -68,6 +68,10 @@ pub trait Protocol: Sized + 'static {
     fn admit(process: &Self::Process, envelope: &Bytes) -> Option<ConfigSeq>;
     /// Returns the event that submits an envelope, or `None` if the core accepts none now.
     fn submit(core: &Self::Core, ticket: TicketId, submission: Submission) -> SimResult<Option<Self::Event>>;
+    /// Runs when an honest node has accepted a submission, before its core processes it.
+    fn on_accepted(_world: &mut World<Self>, _run: Run, _ticket: TicketId, _envelope: Bytes) -> SimResult {
+        Ok(())
+    }
     /// Submits a random config update.
     fn update_config(world: &mut World<Self>) -> SimResult;
 

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use consensus::ticket::TicketId;
 use consensus::{Submission, SubmissionKind};
 use protos::Envelope;
@@ -63,7 +64,11 @@ impl<P: Protocol> World<P> {
 
     /// Submits an envelope of the [`Material`] through a node's front end. Returns whether it was accepted.
     pub fn submit_envelope(&mut self, node: usize, index: usize) -> SimResult<bool> {
-        let bytes = &Material::get().envelopes[index];
+        self.submit_bytes(node, &Material::get().envelopes[index])
+    }
+
+    /// Like [`submit_envelope`](Self::submit_envelope), for any signed envelope.
+    pub fn submit_bytes(&mut self, node: usize, bytes: &Bytes) -> SimResult<bool> {
         let config_seq = self.state_of(node).and_then(|state| P::admit(state, bytes));
         let (Some(run), Some(config_seq)) = (self.run_of(node), config_seq) else {
             return Ok(false);
@@ -86,7 +91,8 @@ impl<P: Protocol> World<P> {
         else {
             return Ok(false);
         };
-        let (kind, identity) = (submission.kind, identity(submission.envelope.entry()));
+        let entry = submission.envelope.entry().clone();
+        let (kind, identity) = (submission.kind, identity(&entry));
         let ticket = TicketId(*last_ticket + 1);
         let Some(event) = P::submit(&member.core, ticket, submission)? else {
             return Ok(false);
@@ -95,6 +101,7 @@ impl<P: Protocol> World<P> {
         self.invariants.acknowledged.sent(identity.clone());
         if !self.nodes[run.node].is_byzantine {
             self.invariants.acknowledged.accepted(run, ticket, kind, identity);
+            P::on_accepted(self, run, ticket, entry)?;
         }
         self.step(run, event)?;
         Ok(self.member(run).is_some())

@@ -1,4 +1,4 @@
-//! The assumptions of the fault model. Each one is a documented limit of ADR 017 or ADR 019, and no other code restricts
+//! The assumptions of the fault model. Each one is a documented limit of ADR 017, and no other code restricts
 //! the faults.
 
 use consensus::raft::first_block_metadata;
@@ -74,39 +74,41 @@ impl World<Raft> {
         !self.active_memberships().iter().flatten().any(considers_new) && !(0..NODES).any(is_replaced_leader)
     }
 
-    /// The channel starts again from scratch if a majority of the genesis consenters has only the genesis block, or if a
-    /// node that has removed the channel finds its blocks on none of the nodes that it queries.
+    /// The channel starts again from scratch if a majority of the genesis consenters has only the genesis block. A node that
+    /// has removed the channel also depends on the remaining copies of its blocks.
     pub(super) fn may_lose_blocks(&self, node: usize) -> bool {
         let founders = &self.protocol.founders;
         let is_empty = |other: &usize| {
             (founders.contains(other) || *other == ENDPOINT_NODE)
                 && (*other == node || self.nodes[*other].state.synced <= Height(1))
         };
-        let has_source = |rejoining: usize| {
+        let has_copy = |rejoining: usize| {
             let state = &self.nodes[rejoining].state;
             state.has_all_blocks()
-                || state.queried.is_empty()
-                || self.has_blocks(&state.queried, node, state.former_height)
+                || !state.has_removed_channel
+                || self.other_member_has_blocks(node, state.former_height)
         };
         let has_empty_majority = (0..NODES).filter(is_empty).count() > founders.len() / 2;
-        (founders.len() == 1 || !has_empty_majority) && (0..NODES).all(has_source)
+        (founders.len() == 1 || !has_empty_majority) && (0..NODES).all(has_copy)
     }
 
-    /// Whether one of `nodes`, other than `except`, has at least this height.
-    pub(super) fn has_blocks(&self, nodes: &[usize], except: usize, height: Height) -> bool {
-        nodes
+    /// A removal deletes the ledger and the log entries of its blocks. If no member has these blocks any more, every log
+    /// that contained them is lost.
+    pub(super) fn other_member_has_blocks(&self, except: usize, height: Height) -> bool {
+        let members = self.active_memberships().into_iter().next().unwrap_or_default();
+        members
             .iter()
-            .any(|node| *node != except && self.nodes[*node].state.synced >= height)
+            .any(|(node, _)| *node != except && self.nodes[*node].state.synced >= height)
     }
 
     /// The only consenter of the genesis block would start a second chain from that block, so it joins with the newest
     /// config block. Returns the height that the node must reach before it may be a consenter.
     pub(super) fn required_join_height(&self, node: usize) -> Height {
-        let tip = self.invariants.no_fork.chain().last();
-        let config = tip.and_then(|tip| last_config(tip).ok());
-        config
-            .filter(|_| self.protocol.founders == [node])
-            .map_or(Height(0), Height::of_tip)
+        if self.protocol.founders == [node] {
+            Height::of_tip(self.newest_config_block())
+        } else {
+            Height(0)
+        }
     }
 
     /// The previous release does not detect a copied log, so it never runs on a restored disk.

@@ -1,24 +1,30 @@
 //! Followers and lagging members pull blocks from other nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use configtx::chain_verify::ChainVerifier;
 use consensus::raft::core::Event;
 use consensus::raft::responses::caught_up;
-use orderer::cluster::catchup::verifier::Verifier;
+use orderer::cluster::catchup::verifier::{VerifiedBlock, Verifier};
 use prost::Message as _;
-use protos::block::header_hash;
+use protos::block::{Hash, header_hash};
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
 
+use super::Raft;
 use super::config::is_raft;
-use super::{NODES, Raft};
 use crate::kernel::{Material, Micros, Run, SimResult, World, violation};
 
 pub(super) const PULL_INTERVAL: Micros = Micros::millis(120);
 const BLOCKS_PER_PULL: u64 = 12;
 /// A node that is far behind pulls this fraction of its lag instead. A fixed rate would be slower than ordering.
 const LAG_DIVISOR: u64 = 8;
+
+/// The blocks that have passed verification, by the hash of their predecessor, each as it was served. Several nodes pull
+/// the same copy of a block, and the verdict depends only on the copy and the preceding chain.
+pub(super) type VerifiedBlocks = BTreeMap<Hash, Vec<(Bytes, VerifiedBlock)>>;
 
 impl World<Raft> {
     pub(super) fn pull(&mut self, run: Run) -> SimResult {
@@ -35,7 +41,7 @@ impl World<Raft> {
         }
         self.schedule_for(run, PULL_INTERVAL, Self::pull);
         let is_ahead = |other: &usize| self.reaches(run.node, *other) && self.height(*other) > height;
-        let sources: Vec<_> = (0..NODES).filter(is_ahead).collect();
+        let sources: Vec<_> = self.sources(run.node).into_iter().filter(is_ahead).collect();
         let Some(source) = self.rng.try_pick(&sources) else {
             // A follower that has all available blocks may become a consenter.
             return if target.is_none() {
@@ -52,6 +58,10 @@ impl World<Raft> {
             match self.serve_block(source, BlockNumber(number))? {
                 Some(block) if self.append_pulled(run, &block)? => {}
                 _ => break,
+            }
+            // A config block may have changed the sources.
+            if !self.sources(run.node).contains(&source) {
+                break;
             }
         }
         Ok(())
@@ -90,20 +100,27 @@ impl World<Raft> {
             .state;
         let tip = (BlockNumber(state.tip.number), header_hash(&state.tip));
         let chain = ChainVerifier::after(tip, state.last_config, Arc::clone(state.checks.rules().bundle()));
-        let received = SealedBlock::from_bytes(block.encode_to_vec().into()).map_err(violation)?;
-        let mut verdict = Verifier::new(chain, None).run(vec![received]);
-        let Some(verified) = verdict.good.pop() else {
-            self.log(run.node, || {
-                format!("refuses a pulled block: {:?}", verdict.fault)
-            });
-            return Ok(false);
-        };
-        let sealed = verified.block;
+        let served = Bytes::from(block.encode_to_vec());
+        let copies = self.protocol.verified.entry(tip.1).or_default();
+        let known = copies.iter().position(|(copy, _)| *copy == served);
+        let index = known.unwrap_or(copies.len());
+        if known.is_none() {
+            let received = SealedBlock::from_bytes(served.clone()).map_err(violation)?;
+            let mut verdict = Verifier::new(chain, None).run(vec![received]);
+            let Some(verified) = verdict.good.pop() else {
+                self.log(run.node, || {
+                    format!("refuses a pulled block: {:?}", verdict.fault)
+                });
+                return Ok(false);
+            };
+            copies.push((served, verified));
+        }
+        let (sealed, config) = (copies[index].1.block.clone(), copies[index].1.config.clone());
         if state.store.append(&sealed).is_err() || state.store.sync().is_err() {
             return self.disk_failed(run).map(|()| false);
         }
         state.advance(block);
-        if let Some(bundle) = verified.config {
+        if let Some(bundle) = config {
             state
                 .checks
                 .set_rules(self.protocol.configs.adopt(block, bundle)?);

@@ -10,14 +10,16 @@ use configtx::identity::SigningIdentity;
 use configtx::{Bundle, Severity, validator};
 use consensus::raft::core::ConfigInForce;
 use consensus::{Members, Revalidate, RevalidateError};
+use orderer::cluster::catchup::endpoints;
 use orderer::processor::{self, ProcessError, Proposer, Rules, ValidEnvelope, Verdict, config_update};
 use protos::block::{Hash, header_hash};
 use protos::wire::common::Block;
 use protos::wire::etcdraft::Consenter;
-use protos::{ConfigSeq, Envelope};
+use protos::{BlockNumber, ConfigSeq, Envelope};
 
-use crate::kernel::material::nonce_of;
-use crate::kernel::{Material, violation};
+use super::NODES;
+use crate::kernel::material::{address, nonce_of};
+use crate::kernel::{Material, block_number, violation};
 
 /// The node at the only client endpoint in the config.
 pub(super) const ENDPOINT_NODE: usize = 0;
@@ -25,7 +27,11 @@ pub(super) const ENDPOINT_NODE: usize = 0;
 /// Validated configs by block hash. Validation depends only on the block and the previous config, so each config is
 /// validated once per simulation.
 #[derive(Default)]
-pub struct Configs(BTreeMap<Hash, Arc<Rules>>);
+pub struct Configs {
+    rules: BTreeMap<Hash, Arc<Rules>>,
+    /// The nodes that each config lists as block sources.
+    sources: BTreeMap<BlockNumber, Vec<usize>>,
+}
 
 impl Configs {
     /// Returns the rules of a genesis block.
@@ -51,7 +57,12 @@ impl Configs {
 
     /// Returns the rules of a config block that was validated earlier.
     pub(super) fn get(&self, block: &Block) -> Option<Arc<Rules>> {
-        self.0.get(&hash(block)).map(Arc::clone)
+        self.rules.get(&hash(block)).map(Arc::clone)
+    }
+
+    /// Returns the block sources that a validated config block lists.
+    pub(super) fn sources(&self, config: BlockNumber) -> &[usize] {
+        self.sources.get(&config).map_or(&[], Vec::as_slice)
     }
 
     fn get_or_read(
@@ -64,9 +75,17 @@ impl Configs {
         }
         let rules = Rules::new(read()?, false).map_err(violation)?;
         let rules = Arc::new(rules);
-        self.0.insert(hash(block), Arc::clone(&rules));
+        self.sources
+            .insert(block_number(block), listed_sources(rules.bundle()));
+        self.rules.insert(hash(block), Arc::clone(&rules));
         Ok(rules)
     }
+}
+
+fn listed_sources(config: &Bundle) -> Vec<usize> {
+    let listed = endpoints::sources(config, &consensus::consenters(None));
+    let is_listed = |node: &usize| listed.iter().any(|source| source.address == address(*node));
+    (0..NODES).filter(is_listed).collect()
 }
 
 fn hash(block: &Block) -> Hash {
@@ -114,12 +133,6 @@ pub(super) fn lists(consenters: &[Consenter], certificate: &Bytes) -> bool {
 pub(super) fn nodes_of(consenters: &[Consenter]) -> Vec<usize> {
     let owner = |consenter: &Consenter| Material::get().owner(&consenter.server_tls_cert);
     consenters.iter().filter_map(owner).collect()
-}
-
-/// Returns the nodes that serialized consensus metadata lists.
-pub(super) fn nodes_in_metadata(metadata: &Bytes) -> Result<Vec<usize>, String> {
-    let metadata = RaftMetadata::read(metadata, Severity::Commit).map_err(violation)?;
-    Ok(nodes_of(&metadata.consenters))
 }
 
 /// One node's envelope validation against its current config.

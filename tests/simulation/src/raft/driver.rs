@@ -84,7 +84,10 @@ impl World<Raft> {
             }
             Action::ArmBatchTimer { token, after } => self.arm_batch_timer(run, token, after),
             Action::DisarmBatchTimer => self.with_member(run, |member| member.batch_timer = None),
-            Action::Resolve { tickets, outcome } => self.resolve(run, tickets, &outcome)?,
+            Action::Resolve { tickets, outcome } => {
+                self.resolve(run, tickets.iter().copied(), &outcome)?;
+                self.respond_to_clients(run, &tickets, &outcome)?;
+            }
             Action::Notice(Notice::LeaderChanged { to, .. })
                 if to == self.member(run).map(|member| member.id) =>
             {

@@ -7,11 +7,10 @@ use consensus::raft::core::Origin;
 use consensus::raft::opening::origin;
 use consensus::wal::{RetiredLogOrigin, TakenPart, Wal as _};
 use ledger::disk::SimDisk;
-use protos::{ConsenterId, Height};
+use protos::{BlockNumber, ConsenterId, Height};
 
 use super::Raft;
 use super::assumptions::is_detectable_copy;
-use super::config::nodes_in_metadata;
 use crate::kernel::{Material, Run, SimLog, SimResult, World, violation};
 
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +43,10 @@ impl World<Raft> {
         let node = run.node;
         let id = self.member_of(node).map(|member| member.id);
         match (fault, id.filter(|_| self.may_lose_log(node))) {
-            (DataLoss::RemoveChannel, _) => self.remove_channel(run)?,
+            (DataLoss::RemoveChannel, _) => {
+                let joins_late = self.rng.chance(300);
+                self.remove_channel(run, joins_late)?;
+            }
             (DataLoss::RestoreDisk, id) => self.back_up_or_restore(node, id),
             (DataLoss::Wipe(wipe), Some(id)) => match wipe {
                 Wipe::All | Wipe::AllAndLateJoin => self.erase_disk(node, wipe, id),
@@ -64,7 +66,7 @@ impl World<Raft> {
         self.record_lost_log(node, id, DataLoss::Wipe(wipe));
         self.record_lost_blocks(node);
         self.protocol.votes.lost_all(node, id);
-        self.nodes[node].state.joins_late = wipe == Wipe::AllAndLateJoin;
+        self.join(node, wipe == Wipe::AllAndLateJoin);
         self.nodes[node].disk = SimDisk::new(self.rng.next_u64());
     }
 
@@ -138,15 +140,17 @@ impl World<Raft> {
         self.nodes[node].disk_generation += 1;
     }
 
-    fn remove_channel(&mut self, run: Run) -> SimResult {
+    fn remove_channel(&mut self, run: Run, joins_late: bool) -> SimResult {
         let node = run.node;
         let height = self.height(node).max(self.nodes[node].state.former_height);
-        let mut queried = nodes_in_metadata(&self.state(run).consensus_metadata())?;
-        queried.extend(&self.protocol.founders);
-        if !self.may_lose_blocks(node) || !self.has_blocks(&queried, node, height) {
+        if !self.may_lose_blocks(node) || !self.other_member_has_blocks(node, height) {
             return Ok(());
         }
-        let joins_late = self.rng.chance(300);
+        self.remove_and_join(run, joins_late)
+    }
+
+    pub(super) fn remove_and_join(&mut self, run: Run, joins_late: bool) -> SimResult {
+        let node = run.node;
         if self.retire_log(run).is_err() {
             return self.disk_failed(run);
         }
@@ -155,10 +159,18 @@ impl World<Raft> {
             process.state.remove_ledger();
         }
         self.record_lost_blocks(node);
-        let state = &mut self.nodes[node].state;
-        (state.joins_late, state.queried) = (joins_late, queried);
+        self.nodes[node].state.has_removed_channel = true;
+        self.join(node, joins_late);
         self.power_cycle(run);
         Ok(())
+    }
+
+    /// Joins with the genesis block or, if `is_late`, with the newest config block.
+    fn join(&mut self, node: usize, is_late: bool) {
+        self.nodes[node].state.joins_late = is_late;
+        if is_late {
+            self.nodes[node].state.join_block = self.newest_config_block();
+        }
     }
 
     /// Drops the core and reduces the log to the promises that the node has made to the others.
@@ -192,6 +204,7 @@ impl World<Raft> {
         let state = &mut self.nodes[node].state;
         state.former_height = state.former_height.max(state.synced);
         (state.synced, state.join_height, state.stale_id) = (Height(0), join_height, None);
+        state.join_block = join_height.tip().unwrap_or(BlockNumber::GENESIS);
     }
 }
 

@@ -186,6 +186,7 @@ impl World<Raft> {
         let Some(id) = self.member(run).map(|member| member.id) else {
             return Ok(()); // the node crashed while flushing
         };
+        self.break_streams(run.node);
         match ended {
             Ended::Halted => {
                 self.reconnect_all(run.node);

@@ -1,32 +1,39 @@
 //! Raft under the simulation kernel.
 //!
-//! The core, block cutter, ledger, startup, evaluation of queries, config validation, block signing and the catch-up
-//! verifier are production code. The event loop, transport, log file and choice of block sources are simulated.
+//! The core, block cutter, ledger, startup, evaluation of queries, config validation, block signing, the catch-up verifier,
+//! the list of block sources, message framing with its size limit, and the SDK's handling of responses are production
+//! code. The event loop, transport, log file and catch-up plan are simulated.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `options`, [`config`] | the parameters that a seed draws; the channel config |
 //! | `node`, `wal`, `lifecycle` | a node's state and log; starting, joining and leaving |
 //! | `driver`, `block_writer`, `transport` | executing the core's actions |
-//! | `queries`, `catch_up` | requests between nodes outside Raft |
+//! | `queries`, `catch_up`, `sources` | requests between nodes outside Raft, and the nodes that receive them |
+//! | `clients`, `limits` | the SDK's broadcast streams; message size limits |
 //! | `faults`, `assumptions` | data loss; the only restrictions on faults |
 //! | `operator` | config updates and multi-step operations |
-//! | `scenarios` | the healthy quorum; liveness scenarios and final checks after healing |
+//! | `quorum` | the choice of the healthy quorum |
+//! | `scenarios` | liveness scenarios and final checks after healing |
 //! | `format` | trace lines |
 
 mod assumptions;
 mod block_writer;
 mod catch_up;
+mod clients;
 pub mod config;
 mod driver;
 mod faults;
 mod format;
 mod lifecycle;
+mod limits;
 mod node;
 mod operator;
 mod options;
 mod queries;
+mod quorum;
 mod scenarios;
+mod sources;
 mod transport;
 mod wal;
 
@@ -50,6 +57,8 @@ use crate::invariants::no_fork::NoFork;
 use crate::invariants::one_leader::OneLeader;
 use crate::invariants::same_voters::SameVoters;
 use crate::invariants::votes::Votes;
+use catch_up::VerifiedBlocks;
+use clients::Clients;
 use config::Configs;
 use faults::DataLoss;
 use node::{MemberState, NodeState, ProcessState};
@@ -62,6 +71,8 @@ const TICK_MILLIS: u64 = 100;
 pub struct Raft {
     options: RaftOptions,
     configs: Configs,
+    verified: VerifiedBlocks,
+    clients: Clients,
     genesis: Block,
     /// The consenters of the genesis block.
     founders: Vec<usize>,
@@ -88,6 +99,7 @@ impl Protocol for Raft {
         Bug::SavedForwardedAgain,
         Bug::ConstantIncarnation,
         Bug::RemovalNotReported,
+        Bug::LevelIgnored,
     ];
 
     type Core = RaftCore;
@@ -113,6 +125,8 @@ impl Protocol for Raft {
         let raft = Self {
             options,
             configs,
+            verified: VerifiedBlocks::default(),
+            clients: Clients::new(rng.fork()),
             genesis,
             founders: order[..common.members].to_vec(),
             lost_logs: BTreeMap::new(),
@@ -125,6 +139,13 @@ impl Protocol for Raft {
         world.triggers = triggers;
         if let Some(mean) = world.protocol.options.operations {
             world.repeat(Micros::secs(1), mean, World::<Self>::begin_operation);
+        }
+        if world.protocol.options.has_tight_limits {
+            world.repeat(
+                Micros::secs(1),
+                Micros::secs(2),
+                World::<Self>::submit_largest_envelope,
+            );
         }
         world
     }
@@ -172,6 +193,10 @@ impl Protocol for Raft {
         Ok(accepts.then_some(Event::Submitted { ticket, submission }))
     }
 
+    fn on_accepted(world: &mut World<Self>, run: Run, ticket: TicketId, envelope: Bytes) -> SimResult {
+        world.track_submission(run, ticket, envelope)
+    }
+
     fn update_config(world: &mut World<Self>) -> SimResult {
         world.request_random_change()
     }
@@ -186,6 +211,7 @@ impl Protocol for Raft {
     }
 
     fn on_crash(world: &mut World<Self>, node: usize) {
+        world.break_streams(node);
         world.reconnect_all(node);
     }
 
@@ -211,7 +237,7 @@ impl Protocol for Raft {
     }
 
     fn extend_quorum(world: &mut World<Self>) -> SimResult<Vec<usize>> {
-        Ok(world.missing_quorum_nodes())
+        world.missing_quorum_nodes()
     }
 
     fn unsettled(world: &World<Self>) -> Option<String> {
@@ -219,6 +245,7 @@ impl Protocol for Raft {
     }
 
     fn repair(world: &mut World<Self>) -> SimResult {
+        world.rejoin_stranded_node(&(0..NODES).collect::<Vec<_>>())?;
         world.replace_lost_member()
     }
 

@@ -1,6 +1,6 @@
 //! The state of a Raft node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -42,8 +42,10 @@ pub struct NodeState {
     pub(super) lost_id: Option<ConsenterId>,
     /// The highest ledger height before a loss of blocks.
     pub(super) former_height: Height,
-    /// The nodes that this node queries after it has removed the channel.
-    pub(super) queried: Vec<usize>,
+    /// The node has removed the channel at least once.
+    pub(super) has_removed_channel: bool,
+    /// The config block that the node has joined with. Until its ledger has that block, a follower uses its sources.
+    pub(super) join_block: BlockNumber,
     /// The durable term and list of participants.
     pub(super) term: u64,
     pub(super) seen: TakenPart,
@@ -96,6 +98,8 @@ pub struct MemberState {
     pub(super) unsynced_blocks: Vec<AppendedBlock>,
     /// The last block that the core has requested to be pulled.
     pub(super) catch_up: Option<BlockNumber>,
+    /// The consenters that were queried for their heights, which remain block sources.
+    pub(super) queried: BTreeSet<usize>,
     pub(super) channel_query: Option<ChannelQuery>,
 }
 

@@ -10,6 +10,7 @@ use protos::wire::orderer::BatchSize;
 
 use super::TICK_MILLIS;
 use super::faults::{DataLoss, Wipe};
+use super::limits::TIGHT_ENVELOPE_BYTES;
 use crate::kernel::material::address;
 use crate::kernel::{Fault, LinkQuality, Material, Micros, Options, Rng, Triggers};
 
@@ -32,6 +33,8 @@ pub(super) struct RaftOptions {
     pub(super) previous_release: u64,
     /// Pulled blocks that are forged or withheld, per mille.
     pub(super) bad_sources: u64,
+    /// Envelopes and Raft messages reach the size limits.
+    pub(super) has_tight_limits: bool,
     pub(super) scenarios: Scenarios,
 }
 
@@ -58,7 +61,8 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let election_ticks = rng.pick(&[3, 3, 4, 5, 7, 10]);
     let membership = rng.chance(600);
     let fault_duration = rng.millis(8_000, 25_000);
-    let channel = ChannelOptions::draw(rng, election_ticks);
+    let mut channel = ChannelOptions::draw(rng, election_ticks);
+    let has_tight_limits = channel.maybe_tighten(&mut rng.fork());
     let links = LinkQuality {
         delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 200, 400]))),
         loss: rng.maybe_rate(500, 100),
@@ -136,6 +140,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         operations,
         previous_release,
         bad_sources: rng.maybe_rate(300, 300),
+        has_tight_limits,
         scenarios,
     };
     (common, triggers, raft)
@@ -162,6 +167,19 @@ impl ChannelOptions {
             },
             batch_timeout: rng.millis(20, 500),
         }
+    }
+
+    /// Lowers the size limit of envelopes in some seeds. In half of these, blocks and batches of entries may be as large.
+    fn maybe_tighten(&mut self, rng: &mut Rng) -> bool {
+        if !rng.chance(200) {
+            return false;
+        }
+        self.batch_size.absolute_max_bytes = TIGHT_ENVELOPE_BYTES;
+        if rng.chance(500) {
+            self.batch_size.preferred_max_bytes = TIGHT_ENVELOPE_BYTES;
+            self.batch_size.max_message_count *= 4;
+        }
+        true
     }
 
     pub(super) fn genesis(&self, members: &[usize]) -> Block {

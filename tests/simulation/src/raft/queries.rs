@@ -10,8 +10,8 @@ use consensus::raft::responses::{ChannelQuery, candidate_height, newest_config};
 use protos::Height;
 use protos::block::Hash;
 
+use super::Raft;
 use super::config::ENDPOINT_NODE;
-use super::{NODES, Raft};
 use crate::Bug;
 use crate::kernel::{Material, Micros, Run, SimResult, World, block_number};
 
@@ -24,7 +24,11 @@ impl World<Raft> {
         let Some(query) = ChannelQuery::new(self.state(run), first, former) else {
             return self.schedule_for(run, Micros(0), |world, run| world.step(run, Event::ChannelIsNew));
         };
-        self.with_member(run, |member| member.state.channel_query = Some(query));
+        let owner = |other: &Member| Material::get().owner(&other.server_tls_cert);
+        self.with_member(run, |member| {
+            member.state.queried.extend(query.others.iter().filter_map(owner));
+            member.state.channel_query = Some(query);
+        });
         self.schedule_for(run, QUERY_LATENCY, Self::poll_channel_query);
     }
 
@@ -44,7 +48,9 @@ impl World<Raft> {
                 .collect(),
             consenters: query.others.iter().map(of_member).collect(),
         };
-        let first_blocks: Vec<_> = (0..NODES)
+        let first_blocks: Vec<_> = self
+            .sources(run.node)
+            .into_iter()
             .filter(|other| query.needs_first_blocks(&heights) && self.responds(run.node, *other))
             .filter_map(|other| origin(self.state_of(other)?).ok()?.first)
             .collect();
@@ -57,7 +63,10 @@ impl World<Raft> {
     }
 
     pub(super) fn fetch_newest_config(&mut self, run: Run) -> SimResult {
-        let others = (0..NODES).filter(|other| self.responds(run.node, *other));
+        let others = self
+            .sources(run.node)
+            .into_iter()
+            .filter(|other| self.responds(run.node, *other));
         let states = others.filter_map(|other| self.state_of(other));
         let durable = states.filter(|state| state.last_config.0 < state.store.height().0);
         let newest = durable.max_by_key(|state| state.last_config);
@@ -96,6 +105,7 @@ impl World<Raft> {
 
     /// A member without a log asks `node`, a candidate, for its height.
     pub(super) fn fetch_height(&mut self, run: Run, candidate: Candidate, node: usize) -> SimResult {
+        self.with_member(run, |member| member.state.queried.extend([node]));
         let height = self.reported_height(run.node, node);
         let event = height.and_then(|height| candidate_height(self.state(run), candidate, height));
         event.map_or(Ok(()), |event| self.step(run, event))

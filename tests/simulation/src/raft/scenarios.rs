@@ -1,4 +1,4 @@
-//! The choice of a healthy quorum, and liveness scenarios and final checks on a healed cluster.
+//! Liveness scenarios and final checks on a healed cluster.
 
 use client::envelope::EnvelopeSigner;
 use configtx::chain_verify::ChainVerifier;
@@ -25,24 +25,6 @@ const PROGRESS_TIMEOUT: Micros = Micros::secs(30);
 const POLL_INTERVAL: Micros = Micros::millis(200);
 
 impl World<Raft> {
-    /// Picks random voters until the healthy quorum has a majority of each active config. If too few members are voters
-    /// yet, as on a new channel, all nodes are healed.
-    pub(super) fn missing_quorum_nodes(&mut self) -> Vec<usize> {
-        let mut quorum = self.quorum.clone();
-        for members in self.active_memberships() {
-            let voters = self.complete_members(&members);
-            for node in self.rng.permutation(NODES) {
-                let has_majority =
-                    voters.iter().filter(|voter| quorum.contains(voter)).count() > members.len() / 2;
-                let is_useful = voters.contains(&node) || voters.len() <= members.len() / 2;
-                if !has_majority && is_useful && !quorum.contains(&node) {
-                    quorum.push(node);
-                }
-            }
-        }
-        quorum.split_off(self.quorum.len())
-    }
-
     pub(super) fn run_scenarios(&mut self) -> SimResult {
         self.submit_to_each_member()?;
         self.settle("after fresh envelopes")?;

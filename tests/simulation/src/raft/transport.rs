@@ -9,6 +9,7 @@ use prost::Message as _;
 use protos::ConsenterId;
 use protos::wire::raftpb::{self, MessageType};
 
+use super::limits::pass_through_stream;
 use super::{NODES, Raft};
 use crate::kernel::{LinkEvent, Material, Micros, Run, SimResult, Stream, World, violation};
 
@@ -35,11 +36,17 @@ impl World<Raft> {
         let Some(receiver) = receiver else {
             return Ok(());
         };
-        if self.nodes[run.node].state.is_previous_release {
-            self.transmit(run.node, receiver, kind, &as_previous_release(message)?);
+        let mut message = if self.nodes[run.node].state.is_previous_release {
+            as_previous_release(message)?
         } else {
-            self.transmit(run.node, receiver, kind, message);
+            message.clone()
+        };
+        if self.protocol.options.has_tight_limits {
+            message = pass_through_stream(message).map_err(|error| {
+                format!("node {receiver} refuses a message of node {}: {error}", run.node)
+            })?;
         }
+        self.transmit(run.node, receiver, kind, &message);
         if is_vote && self.fails_after_vote() {
             self.crash(run.node);
         }

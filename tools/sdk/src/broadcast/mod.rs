@@ -32,7 +32,10 @@ pub use group::BroadcastGroup;
 // Not part of the API: exported for the simulation.
 pub(crate) use group::TOO_FEW;
 #[doc(hidden)]
-pub use group::Tally;
+pub use {
+    crate::submit::link::{Answer, Verdicts},
+    group::Tally,
+};
 
 const PATH: &str = "/orderer.AtomicBroadcast/Broadcast";
 /// Request metadata that chooses the acknowledgement level of a stream.
@@ -227,6 +230,16 @@ where
     let mut task = JoinSet::new();
     task.spawn(run(envelopes, answering));
     halves(messages, Answers::Group { answers, _task: task })
+}
+
+/// Opens a stream over two queues, which needs no runtime. Not part of the API: exported for the simulation.
+#[doc(hidden)]
+pub fn over_queues(
+    envelopes: mpsc::Sender<Bytes>,
+    answers: mpsc::Receiver<Bytes>,
+) -> (BroadcastSender, BroadcastAnswers) {
+    let task = JoinSet::new();
+    halves(envelopes, Answers::Group { answers, _task: task })
 }
 
 fn halves(messages: mpsc::Sender<Bytes>, stream: Answers) -> (BroadcastSender, BroadcastAnswers) {

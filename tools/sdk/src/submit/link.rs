@@ -33,22 +33,26 @@ const NOT_TAKEN: [&str; 6] = [
 /// The rejection from an orderer that does not serve the channel. Another orderer may serve it.
 const NO_CHANNEL: &str = "channel does not exist";
 
-/// The outcome of sending an envelope on a stream.
+/// The outcome of sending an envelope on a stream. `P` identifies an orderer process.
 #[derive(Clone, Debug)]
-pub(super) enum Answer {
+pub enum Answer<P> {
+    /// The envelope was acknowledged at the level of the stream.
     Success,
     /// The envelope was not committed, and all orderers would reject it.
     Refused {
+        /// `common.Status`.
         status: i32,
+        /// The reason that the orderer gave.
         reason: String,
     },
     /// The envelope was not committed, and can be resent.
     NotTaken(String),
     /// The envelope may be committed soon, or never.
     Lost {
+        /// The error that ended the stream.
         reason: String,
         /// The orderer process that received the envelope.
-        process: Process,
+        process: P,
     },
     /// The orderer reported that the envelope may be committed at any time.
     MayBeCommitted(String),
@@ -151,7 +155,7 @@ struct Queue {
 #[derive(Debug)]
 struct PendingAnswer {
     sent: Instant,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<Answer<Process>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -187,7 +191,7 @@ impl Link {
     }
 
     /// Sends an envelope once the window has capacity, sets `is_sent`, and returns the outcome.
-    pub(super) async fn send(&self, envelope: Bytes, is_sent: &AtomicBool) -> Answer {
+    pub(super) async fn send(&self, envelope: Bytes, is_sent: &AtomicBool) -> Answer<Process> {
         let ended = || Answer::NotTaken("the stream has ended".to_owned());
         let Ok(slot) = self.sender.ready().await else {
             return ended();
@@ -284,15 +288,17 @@ fn may_work_elsewhere(error: &BroadcastError) -> bool {
 }
 
 /// The outcomes of the in-flight envelopes when a stream ends.
-struct Verdicts {
+#[derive(Debug)]
+pub struct Verdicts<P> {
     /// The outcome of the oldest envelope.
-    first: Answer,
+    pub first: Answer<P>,
     /// The outcome of all subsequent envelopes.
-    rest: Answer,
+    pub rest: Answer<P>,
 }
 
-impl Verdicts {
-    fn of(end: Option<BroadcastError>, process: &Process) -> Self {
+impl<P: Clone> Verdicts<P> {
+    /// Classifies the error that ended a stream. `None` is a timeout.
+    pub fn of(end: Option<BroadcastError>, process: &P) -> Self {
         let lost = |reason: String| Answer::Lost {
             reason,
             process: process.clone(),

@@ -10,7 +10,7 @@
 //! verified.
 
 pub(crate) mod confirmed;
-mod link;
+pub(crate) mod link;
 mod process;
 mod watch;
 
