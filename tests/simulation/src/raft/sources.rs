@@ -28,8 +28,8 @@ impl World<Raft> {
         sources
     }
 
-    /// Returns those of `nodes` that lack their former blocks or the newest config among `nodes`, but only if none of them
-    /// can get the next of those from a source among `nodes`.
+    /// A node is behind if it lacks its former blocks or the newest config among `nodes`. Returns the nodes that are behind,
+    /// unless one of them can still advance through a source among `nodes`.
     pub(super) fn stranded(&self, nodes: &[usize]) -> Vec<usize> {
         let synced = |node: usize| self.nodes[node].state.synced.max(Height(1));
         let newest = nodes.iter().map(|node| self.config_at(synced(*node))).max();
