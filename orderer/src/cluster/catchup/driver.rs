@@ -45,7 +45,7 @@ pub struct Job {
     pub goal: Goal,
     /// Fixed sources, or `None` to follow the current config.
     pub endpoints: Option<Vec<Endpoint>>,
-    /// Consenters that are sources in addition to `endpoints` or those of the current config.
+    /// Consenters to fetch from in addition to the fixed or configured sources.
     pub extra_sources: Vec<Member>,
     /// A block with a trusted header.
     pub anchor: Option<Anchor>,
