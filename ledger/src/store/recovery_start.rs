@@ -41,8 +41,8 @@ impl RecoveryStart {
         if let Some(from) = position_from_index(channel, folder, index, listing, known_durable) {
             return Self { from, known_durable };
         }
-        // Wrong index entries are overwritten as the files are read. Until then, the index still shows which blocks
-        // were durable.
+        // The index still shows which blocks were durable. The scan overwrites the entries of intact blocks. Those of
+        // unreadable blocks remain until a repair, which is safe because readers verify each record.
         beginning(known_durable)
     }
 }
