@@ -162,7 +162,7 @@ pub fn claim_log(new_log: &mut Option<LogWrite>, write: &mut LogWrite) {
     }
 }
 
-/// Whether this node may already have been a member when the last block was decided.
+/// Whether this node was already a member when the last block was decided.
 fn was_member_before(support: &(impl StoredChannel + ?Sized), newest: &Block) -> Result<bool, OpenError> {
     if !is_config_block(newest) {
         return Ok(true);
@@ -170,14 +170,8 @@ fn was_member_before(support: &(impl StoredChannel + ?Sized), newest: &Block) ->
     let Some(before) = number_of(newest).0.checked_sub(1) else {
         return Ok(false);
     };
-    // If the previous config cannot be found because of pruning, assume that it listed this node.
-    let Some(before) = read_unless_pruned(support, BlockNumber(before))? else {
-        return Ok(true);
-    };
-    let Some(config) = read_unless_pruned(support, newest_config(&before)?)? else {
-        return Ok(true);
-    };
-    let config = Bundle::from_block(&config)?;
+    let before = read(support, BlockNumber(before))?;
+    let config = Bundle::from_block(&read(support, newest_config(&before)?)?)?;
     let index = match consenters_of(config.orderer())? {
         Consenters::Solo => None,
         Consenters::Raft(consenters) => support.own_index(&Member::from_raft_entries(&consenters)),
@@ -329,16 +323,9 @@ fn newest_block(support: &(impl StoredChannel + ?Sized)) -> Result<Block, OpenEr
 }
 
 fn read(support: &(impl StoredChannel + ?Sized), number: BlockNumber) -> Result<Block, OpenError> {
-    read_unless_pruned(support, number)?
-        .ok_or_else(|| OpenError::Read(BlockReadError::Missing(number).into()))
-}
-
-fn read_unless_pruned(
-    support: &(impl StoredChannel + ?Sized),
-    number: BlockNumber,
-) -> Result<Option<Block>, OpenError> {
     let found = support.stored_block(number).map_err(BlockReadError::Unreadable);
-    found.map_err(|error| OpenError::Read(error.into()))
+    let block = found.and_then(|block| block.ok_or(BlockReadError::Missing(number)));
+    block.map_err(|error| OpenError::Read(error.into()))
 }
 
 fn number_of(block: &Block) -> BlockNumber {

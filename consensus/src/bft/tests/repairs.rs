@@ -6,7 +6,7 @@ use protos::block::orderer_metadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use super::submit;
-use super::world::{World, config, normal};
+use super::world::{World, normal};
 use crate::bft::{StoppedBft, testing};
 use crate::consenter::ConsenterMetadata;
 use crate::stopped::{LedgerEnd, StoppedLog as _};
@@ -62,21 +62,6 @@ async fn wiped_member_is_silent_across_restarts_until_vouched_for() {
     assert!(!accept_copy_on(&world, 4), "its new log is complete");
     world.start(4);
     order(&world, 1, "c").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn member_without_log_starts_silent_on_pruned_ledger() {
-    let world = World::started(4);
-    order(&world, 1, "a").await;
-    let update = world.chain(1).enqueue(config("update")).await.unwrap();
-    update.await.unwrap();
-    world.converge(&[1, 2, 3, 4], 3).await;
-    world.stop(4).await;
-    world.prune(4, 1);
-    std::fs::remove_dir_all(world.folder(4)).unwrap();
-    world.start(4);
-    let advice = until("its silence", || world.chain(4).status().cluster?.trouble).await;
-    assert!(advice.contains("accept-copy"), "{advice}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
