@@ -57,17 +57,19 @@ impl LogReach {
     pub(super) fn extend(&mut self, record: &Record) {
         let (view, decided) = match record {
             Record::Proposed { pre_prepare, .. } => (pre_prepare.view, pre_prepare.seq.saturating_sub(1)),
-            Record::Commit(commit) => {
-                self.newest.clone_from(&commit.signature);
-                let signed_for = commit.signature.as_ref().and_then(made_for);
-                self.dropped_below = self.dropped_below.max(signed_for.unwrap_or(commit.view));
-                (commit.view, commit.seq.saturating_sub(1))
-            }
+            Record::Commit(commit) => (commit.view, commit.seq.saturating_sub(1)),
             Record::NewView(view) => (view.view_id, view.latest_sequence),
             Record::ViewChange { next_view: left } => (*left, 0),
         };
         self.view = self.view.max(view);
-        self.decided = self.decided.max(decided);
+        if decided > self.decided {
+            (self.decided, self.dropped_below) = (decided, 0);
+        }
+        if let Record::Commit(commit) = record {
+            self.newest.clone_from(&commit.signature);
+            let signed_for = commit.signature.as_ref().and_then(made_for);
+            self.dropped_below = self.dropped_below.max(signed_for.unwrap_or(commit.view));
+        }
     }
 
     /// Whether `block` has a valid signature of `own` that the log cannot account for. An attacker can add an invalid
@@ -107,10 +109,11 @@ impl LogReach {
     /// Whether the log accounts for a signature for the sequence after `decided`. `all` are the signatures of its block.
     fn covers_next(&self, signature: &Signature, proposed_in: u64, all: &[MetadataSignature]) -> bool {
         let view = made_for(signature).unwrap_or(proposed_in);
-        // A member that finishes a proposal in a later view signs it again, and keeps only that Commit.
+        // A member that finishes a proposal in a later view signs it again, and keeps only that Commit. Version 0.1.0 could do so
+        // twice in one view.
         let is_kept = self.newest.as_ref().is_some_and(|newest| {
-            newest.msg == signature.msg
-                || signs_same_block(newest, signature) && made_for(newest) > Some(view)
+            let is_finishing = made_for(newest).is_some_and(|later| later > proposed_in && later >= view);
+            newest.msg == signature.msg || is_finishing && signs_same_block(newest, signature)
         });
         // If a quorum has signed for this view, no correct member has released its lock (§8, invariant 4).
         let names_view = |stored| {
@@ -155,11 +158,15 @@ mod tests {
     }
 
     fn lacks_vote(records: &[Record], last: u64, signatures: &[Signature]) -> bool {
+        is_beyond(&LogReach::from_records(records, last), signatures)
+    }
+
+    fn is_beyond(reach: &LogReach, signatures: &[Signature]) -> bool {
         let block = into_block(&proposal("c"), signatures).unwrap();
         let verify = |signer: &MemberIdentity, message: &[u8], signature: &[u8]| {
             TestKeys(OWN).verify(signer, message, signature)
         };
-        LogReach::from_records(records, last).lacks_vote_for(&block, &config([OWN]).members[0], verify)
+        reach.lacks_vote_for(&block, &config([OWN]).members[0], verify)
     }
 
     fn proposed(seq: u64) -> Record {
@@ -234,6 +241,24 @@ mod tests {
             assert!(lacks_vote(&[new_view(0, 2)], 2, &signatures));
             assert!(lacks_vote(&[new_view(1, 1)], 2, &signatures));
         }
+    }
+
+    #[test]
+    fn view_left_at_an_earlier_sequence_hides_no_signature() {
+        let mut reach = LogReach::from_records(&[new_view(0, 0), LEFT], 0);
+        reach.extend(&new_view(0, 2));
+        assert!(is_beyond(
+            &reach,
+            &[sign(&proposal("c"), 1), signature(OWN, "c", 0, 0)]
+        ));
+    }
+
+    #[test]
+    fn proposal_finished_twice_in_one_view_is_not_a_lost_vote() {
+        let records = [proposed(3), commit("c", 1, 1), LEFT];
+        let signed_for = |view| [1, 2, OWN].map(|id| signature(id, "c", view, 0));
+        assert!(!lacks_vote(&records, 2, &signed_for(1)));
+        assert!(lacks_vote(&records, 2, &signed_for(2)));
     }
 
     #[test]
