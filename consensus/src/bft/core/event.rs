@@ -86,7 +86,7 @@ pub struct Start {
     pub may_have_forgotten: bool,
     /// The most recent blocks, oldest first, up to a total of `history_bytes`. Their requests are not ordered again.
     pub newest_blocks: Vec<Block>,
-    /// The same on all members. Nodes use [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
+    /// All members must use one value. Nodes use [`HISTORY_BYTES`](crate::requirements::HISTORY_BYTES).
     pub history_bytes: usize,
     /// Requests that were accepted in the previous run and are not yet in a block.
     pub waiting: Vec<Request>,

@@ -25,19 +25,25 @@ impl World<Bft> {
         Channel {
             ledger: self.ledger(node),
             checks: self.state_of(node).expect("a running process"),
+            oldest_key: self.nodes[node].state.oldest_key,
+            history_bytes: self.protocol.options.history_bytes,
         }
     }
 
-    /// Returns the lowest synced height among the honest nodes that were ever started.
+    /// Returns the lowest synced height among the honest nodes.
     pub(super) fn lowest_honest_height(&self) -> u64 {
-        let started = self
-            .nodes
-            .iter()
-            .filter(|node| !node.is_byzantine && node.runs > 0);
-        started
-            .map(|node| node.state.ledger.synced().0)
+        self.lowest_height(|node| !self.nodes[node].is_byzantine).0
+    }
+
+    /// Returns the lowest synced height among the selected nodes, except for spare nodes that were never started.
+    pub(super) fn lowest_height(&self, selects: impl Fn(usize) -> bool) -> Height {
+        let is_used =
+            |node: usize| self.nodes[node].runs > 0 || self.protocol.configs[0].entry_of(node).is_some();
+        let nodes = (0..NODES).filter(|node| is_used(*node) && selects(*node));
+        nodes
+            .map(|node| self.ledger(node).synced())
             .min()
-            .unwrap_or(0)
+            .unwrap_or_default()
     }
 
     pub(super) fn write_block(&mut self, run: Run, number: BlockNumber, block: Block) -> SimResult {
@@ -74,6 +80,7 @@ impl World<Bft> {
         else {
             return Ok(());
         };
+        self.note_stored(run.node, number);
         let event = match self.sync_ledger(run)? {
             Some(_) => Event::ConfigApplied {
                 number,
@@ -82,6 +89,16 @@ impl World<Bft> {
             None => Event::Written { number },
         };
         self.step(run, event)
+    }
+
+    /// Records that a block has become durable on a member, which must check it for its own lost signatures.
+    pub(super) fn note_stored(&mut self, node: usize, number: BlockNumber) {
+        let view = self
+            .member_of(node)
+            .map(|member| member.core.state().committed_view);
+        if let (Some(view), Some(block)) = (view, self.nodes[node].state.ledger.get(number)) {
+            self.protocol.invariants.one_vote.stored(node, view, block);
+        }
     }
 
     /// Syncs the ledger. Returns the config that takes effect, if a synced block contains one.
@@ -109,7 +126,13 @@ impl World<Bft> {
         let mut sources = self.sources(run.node);
         while let Some(block) = self.fetch_block(run.node, &mut sources)? {
             self.append_block(run, &block, false)?;
-            self.protocol.invariants.one_vote.fetched(run.node, &block);
+            // The core learns of a fetched block only after the block is written.
+            if self.in_fault_phase && self.rng.chance(self.protocol.options.crash_in_fetch) {
+                self.crash(run.node);
+                return Ok(());
+            }
+            self.sync_ledger(run)?;
+            self.note_stored(run.node, block_number(&block));
             let block = Arc::unwrap_or_clone(block);
             self.step(run, Event::Pulled { block })?;
             if self.member(run).is_none() {
@@ -132,10 +155,9 @@ impl World<Bft> {
         let mut sources = self.sources(run.node);
         while let Some(block) = self.fetch_block(run.node, &mut sources)? {
             self.append_block(run, &block, false)?;
-            if self
-                .sync_ledger(run)?
-                .is_some_and(|rules| rules.entry_of(run.node).is_some())
-            {
+            let rules = self.sync_ledger(run)?;
+            let state = &self.nodes[run.node].state;
+            if rules.is_some_and(|rules| state.own_entry(run.node, &rules).is_some()) {
                 return self.start_chain(run);
             }
         }

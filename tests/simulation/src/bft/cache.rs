@@ -11,11 +11,10 @@ use configtx::policy::SignedData;
 use configtx::validator::propose_config_update;
 use consensus::member::MemberIdentity;
 use orderer::cluster::catchup::verifier::Verifier;
-use protos::SealedBlock;
 use protos::block::Hash;
 use protos::envelope::Opened;
-use protos::hash::Sha256;
 use protos::wire::common::Block;
+use protos::{BlockNumber, SealedBlock};
 
 use super::config::Rules;
 use super::keys::Key;
@@ -23,32 +22,34 @@ use crate::kernel::{SimResult, violation};
 
 #[derive(Default)]
 pub(super) struct Cache {
-    rules: Memo<SimResult<Arc<Rules>>>,
-    next_configs: Memo<SimResult<Bytes>>,
-    signatures: Memo<Bytes>,
-    verdicts: Memo<bool>,
-    fetched: Memo<SimResult<Arc<Block>>>,
+    rules: Memo<(u64, Bytes), (), SimResult<Arc<Rules>>>,
+    next_configs: Memo<u64, Bytes, SimResult<Bytes>>,
+    signatures: Memo<Key, Vec<u8>, Bytes>,
+    verdicts: Memo<Vec<u8>, (Bytes, Vec<u8>), bool>,
+    fetched: Memo<Option<(BlockNumber, Hash)>, Block, SimResult<Arc<Block>>>,
     verifier: BatchVerifier,
 }
 
-/// Results by the hash of the arguments.
-struct Memo<T>(Mutex<BTreeMap<Hash, T>>);
+/// Results by their arguments. The small part of the arguments is an index, and the large part is only compared, which is
+/// faster than hashing it.
+struct Memo<Small, Large, T>(Mutex<BTreeMap<Small, Vec<(Large, T)>>>);
 
-impl<T> Default for Memo<T> {
+impl<Small, Large, T> Default for Memo<Small, Large, T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T: Clone> Memo<T> {
-    fn get(&self, arguments: &[&[u8]], compute: impl FnOnce() -> T) -> T {
-        let mut hasher = Sha256::default();
-        for argument in arguments {
-            hasher.update(argument.len().to_be_bytes());
-            hasher.update(argument);
-        }
+impl<Small: Ord, Large: Clone + PartialEq, T: Clone> Memo<Small, Large, T> {
+    fn get(&self, small: Small, large: &Large, compute: impl FnOnce() -> T) -> T {
         let mut results = self.0.lock().expect("a panic ends the seed");
-        results.entry(hasher.finalize()).or_insert_with(compute).clone()
+        let results = results.entry(small).or_default();
+        if let Some((_, result)) = results.iter().rfind(|(known, _)| known == large) {
+            return result.clone();
+        }
+        let result = compute();
+        results.push((large.clone(), result.clone()));
+        result
     }
 }
 
@@ -56,24 +57,23 @@ impl Cache {
     /// Reads a config block.
     pub(super) fn rules(&self, block: &Block) -> SimResult<Arc<Rules>> {
         let header = block.header.as_ref().ok_or("a block has no header")?;
-        let arguments = &[&header.number.to_be_bytes()[..], &header.data_hash];
-        self.rules.get(arguments, || Rules::read(block).map(Arc::new))
+        let arguments = (header.number, header.data_hash.clone());
+        self.rules
+            .get(arguments, &(), || Rules::read(block).map(Arc::new))
     }
 
     /// Applies a signed update, and returns the data of the resulting CONFIG envelope.
     pub(super) fn next_config(&self, rules: &Rules, update: &Bytes) -> SimResult<Bytes> {
-        self.next_configs
-            .get(&[&rules.number.0.to_be_bytes(), update], || {
-                let opened = Opened::open(update.clone()).map_err(violation)?;
-                let next = propose_config_update(rules.bundle(), opened.data).map_err(violation)?;
-                Ok(encode_config_envelope(next.bundle.config(), update).into())
-            })
+        self.next_configs.get(rules.number.0, update, || {
+            let opened = Opened::open(update.clone()).map_err(violation)?;
+            let next = propose_config_update(rules.bundle(), opened.data).map_err(violation)?;
+            Ok(encode_config_envelope(next.bundle.config(), update).into())
+        })
     }
 
     pub(super) fn sign(&self, key: Key, message: &[u8]) -> Bytes {
-        self.signatures.get(&[key.certificate(), message], || {
-            key.signer().sign(message).into()
-        })
+        self.signatures
+            .get(key, &message.to_vec(), || key.signer().sign(message).into())
     }
 
     /// No simulated update changes an MSP, so the verdict does not depend on `rules`.
@@ -84,7 +84,8 @@ impl Cache {
         data: &[u8],
         signature: &[u8],
     ) -> bool {
-        self.verdicts.get(&[&signer.certificate, data, signature], || {
+        let arguments = (signer.certificate.clone(), data.to_vec());
+        self.verdicts.get(signature.to_vec(), &arguments, || {
             let claim = SignedData {
                 identity: &signer.serialized(),
                 data,
@@ -96,10 +97,9 @@ impl Cache {
 
     /// Runs the catch-up verifier on a served block, and returns the block as a node stores it.
     pub(super) fn verify_fetched(&self, chain: ChainVerifier, served: &Block) -> SimResult<Arc<Block>> {
-        let sealed = SealedBlock::seal(served).map_err(violation)?;
-        let tip = chain.tip().map(|(_, hash)| hash).unwrap_or_default();
-        self.fetched.get(&[&tip, sealed.bytes()], || {
-            let mut verdict = Verifier::new(chain, None).run(vec![sealed.clone()]);
+        self.fetched.get(chain.tip(), served, || {
+            let sealed = SealedBlock::seal(served).map_err(violation)?;
+            let mut verdict = Verifier::new(chain, None).run(vec![sealed]);
             match verdict.good.pop() {
                 Some(verified) => verified.block.decode().map(Arc::new).map_err(violation),
                 None => Err(verdict.fault.map(violation).unwrap_or_default()),

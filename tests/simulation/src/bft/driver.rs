@@ -88,7 +88,6 @@ impl World<Bft> {
             Action::Notice(Notice::ViewChanged { view }) if !self.nodes[run.node].is_byzantine => {
                 self.check_view_start(run.node, view)?;
             }
-            Action::Notice(Notice::VotesAgain) => self.check_may_vote(run.node)?,
             // A simulated catch-up never waits for an unresponsive node, so there is nothing to cancel.
             Action::EndCatchUp | Action::Notice(_) => {}
             Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),
@@ -109,6 +108,7 @@ impl World<Bft> {
                 )
             });
         }
+        self.check_log_write(run.node, &write)?;
         self.with_member(run, |member| claim_log(&mut member.state.new_log, &mut write));
         self.persist(run, number, write)
     }
@@ -153,10 +153,10 @@ impl World<Bft> {
             self.transmit(run.node, receiver, kind, message);
         }
         if is_vote && self.fails_after_vote() {
-            if !self.rng.chance(300) {
+            if self.rng.chance(300) {
+                self.lose_data(run.node)?;
+            } else {
                 self.crash(run.node);
-            } else if let Some(wipe) = self.protocol.options.wipe {
-                self.lose_data(run.node, wipe)?;
             }
         }
         Ok(())
@@ -182,6 +182,9 @@ impl World<Bft> {
                 }
                 if payload.first() == Some(&NEW_VIEW_KEY) {
                     self.with_member(run, |member| member.state.new_views.push(payload.clone()));
+                }
+                if self.nodes[run.node].state.loss.is_some() && !self.is_faulty(sender) {
+                    self.protocol.invariants.one_vote.received(run.node, &payload);
                 }
                 self.step(run, Event::Received { from, payload })
             }

@@ -1,17 +1,15 @@
-//! Faults that are specific to BFT: data loss, pruning, long partitions, and the loss of selected message types.
+//! Faults that are specific to BFT: pruning, long partitions, and the loss of selected message types.
 
 use consensus::ClusterMessage;
-use ledger::disk::SimDisk;
-use protos::Height;
 
 use super::{Bft, NODES};
-use crate::kernel::{Micros, Rng, SimLog, SimResult, World, violation};
+use crate::kernel::{Micros, Rng, World};
 
 #[derive(Clone, Copy, Debug)]
 pub enum BftFault {
-    /// At most one honest member loses durable data.
-    Wipe(Wipe),
-    /// One node stops serving old blocks that the other honest nodes have.
+    /// An honest member loses durable data.
+    LoseData,
+    /// One node deletes old blocks that the other honest nodes have.
     Prune,
     /// For a while, the network drops random message types on random links.
     Filter,
@@ -61,16 +59,6 @@ pub(super) fn draw_minority(rng: &mut Rng, honest: &[usize], faulty_max: usize) 
     order[..size].iter().map(|index| honest[*index]).collect()
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wipe {
-    /// The log's entries are corrupt.
-    Log,
-    /// Log and ledger are erased, and the node joins again with the first BFT config block.
-    All,
-    /// Log and ledger are replaced by a backup. An attempt on a node without a backup backs up all members.
-    RestoreDisk,
-}
-
 impl World<Bft> {
     pub(super) fn start_filter(&mut self) {
         let mut nodes = || {
@@ -105,7 +93,7 @@ impl World<Bft> {
         }
     }
 
-    fn cut_off(&mut self, nodes: Vec<usize>, duration: Micros) {
+    pub(super) fn cut_off(&mut self, nodes: Vec<usize>, duration: Micros) {
         let until = self.now + duration;
         self.protocol.cut_off = CutOff { nodes, until };
         self.log(0, || format!("{:?}", self.protocol.cut_off));
@@ -118,62 +106,13 @@ impl World<Bft> {
 
     pub(super) fn prune(&mut self, node: usize) {
         if *self.protocol.pruner.get_or_insert(node) == node {
-            let below = self.lowest_honest_height().min(self.ledger(node).synced().0);
+            let window = self
+                .ledger(node)
+                .window_start(self.protocol.options.history_bytes);
+            let below = window.min(self.lowest_honest_height());
             self.log(node, || format!("prunes below block {below}"));
             let ledger = &mut self.nodes[node].state.ledger;
             ledger.pruned_below = ledger.pruned_below.max(below);
         }
-    }
-
-    fn back_up_members(&mut self) {
-        for node in 0..NODES {
-            if self.member_of(node).is_some() {
-                let machine = &mut self.nodes[node];
-                let mut ledger = machine.state.ledger.clone();
-                ledger.crash(&mut self.rng);
-                machine.state.backup = Some((machine.disk.copy(), ledger));
-            }
-        }
-    }
-
-    pub(super) fn lose_data(&mut self, node: usize, wipe: Wipe) -> SimResult {
-        if self.member_of(node).is_none() {
-            return Ok(());
-        }
-        let machine = &self.nodes[node];
-        if wipe == Wipe::RestoreDisk && machine.state.backup.is_none() {
-            self.back_up_members();
-            return Ok(());
-        }
-        if self.wiped.is_some() || machine.is_byzantine {
-            return Ok(());
-        }
-        let decided = self.ledger(node).height().0 - 1 - self.protocol.configs[0].number.0;
-        self.protocol.invariants.one_vote.lost_log(node, decided);
-        self.crash(node);
-        self.record_wipe(node, wipe);
-        // A repaired machine often starts before its network works.
-        if self.rng.chance(600) {
-            let duration = self.rng.millis(300, 4_000);
-            self.cut_off(vec![node], duration);
-        }
-        if wipe != Wipe::All {
-            let (height, invariants) = (Height(self.lowest_honest_height()), &mut self.protocol.invariants);
-            invariants.before_wipe = invariants.one_vote.last_view(node).map(|view| (view, height));
-        }
-        let machine = &mut self.nodes[node];
-        match wipe {
-            Wipe::Log => SimLog::make_unreadable(&machine.disk.root()).map_err(violation)?,
-            Wipe::All => {
-                self.protocol.invariants.one_vote.lost_all(node);
-                machine.disk = SimDisk::new(self.rng.next_u64());
-                machine.state.ledger = self.protocol.initial_ledger.clone();
-            }
-            Wipe::RestoreDisk => {
-                (machine.disk, machine.state.ledger) = machine.state.backup.take().ok_or("no backup")?;
-                machine.disk_generation += 1;
-            }
-        }
-        Ok(())
     }
 }

@@ -16,7 +16,7 @@ use protos::der::{OCTET_STRING, Reader};
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{self, Commit, SignedViewData, ViewData};
-use protos::{BlockNumber, ConsenterId, Height};
+use protos::{BlockNumber, ConsenterId};
 
 use super::config::Rules;
 use super::node::Ledger;
@@ -35,8 +35,6 @@ use crate::kernel::{Invariants, Run, SimResult, World, violation};
 pub(super) struct BftInvariants {
     pub(super) one_vote: OneVote,
     pub(super) decided: Decided,
-    /// When a member lost its log: the view of its last vote, and the lowest height of all honest nodes.
-    pub(super) before_wipe: Option<(u64, Height)>,
     requests: Requests,
     /// The last checked message, its sender, and whether it is a vote. A broadcast is checked only once.
     last_sent: (Bytes, usize, bool),
@@ -132,33 +130,13 @@ impl World<Bft> {
                 &decision(block)?.metadata(),
             )?;
         }
-        self.protocol
-            .invariants
-            .requests
-            .written(run, &requests_of(block))
+        let requests = &mut self.protocol.invariants.requests;
+        requests.written(run, number, &requests_of(block))
     }
 
     /// Returns the number of honest members that form a quorum with the Byzantine members.
     fn honest_quorum(&self, rules: &Rules) -> usize {
         rules.core().quorum() - self.count_byzantine(&rules.members)
-    }
-
-    /// A member that has lost its log may resume voting only in a later view, or after a block that the others did not have
-    /// at the time. Byzantine members can shorten its silence (`docs/spec/bft.md` §3.11); then only its votes are checked.
-    pub(super) fn check_may_vote(&self, node: usize) -> SimResult {
-        let (Some(member), Some((voted_view, lowest_height))) =
-            (self.member_of(node), self.protocol.invariants.before_wipe)
-        else {
-            return Ok(());
-        };
-        let (view, height) = (member.core.state().committed_view, self.ledger(node).height());
-        let is_early = view <= voted_view && height <= lowest_height;
-        if is_early && self.wiped == Some(node) && self.protocol.options.byzantine == 0 {
-            return Err(format!(
-                "silence: node {node} resumes voting in view {view} at height {height}, where it may have voted before"
-            ));
-        }
-        Ok(())
     }
 
     /// An honest member starts a view only with view data from a quorum of its current members, and only after the block
@@ -234,13 +212,12 @@ impl World<Bft> {
             Content::PrePrepare(message) => {
                 let proposal = message.proposal.ok_or("a PrePrepare has no proposal")?;
                 let block = proposal::into_block(&proposal, &[]).map_err(violation)?;
-                invariants.requests.proposed(run, &requests_of(&block))?;
+                let ledger = &self.nodes[run.node].state.ledger;
+                let window = BlockNumber(ledger.window_start(self.protocol.options.history_bytes));
+                invariants.requests.proposed(run, window, &requests_of(&block))?;
             }
             Content::ViewData(signed) => self.check_view_data(run, &signed)?,
             _ => {}
-        }
-        if is_vote {
-            self.check_may_vote(run.node)?;
         }
         Ok(is_vote)
     }

@@ -1,10 +1,12 @@
 //! Starting a node, and switching between consenter and follower.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::Ended;
 use consensus::bft::core::BftCore;
 use consensus::bft::opening::{InitialState, initial_state};
+use protos::BlockNumber;
 
 use super::Bft;
 use super::config::MemberEntry;
@@ -38,12 +40,9 @@ impl World<Bft> {
     /// Opens the core if the current config lists the node, and otherwise starts following.
     pub(super) fn start_chain(&mut self, run: Run) -> SimResult {
         let node = run.node;
-        let Some(id) = self
-            .state(run)
-            .rules()
-            .entry_of(node)
-            .map(MemberEntry::consenter_id)
-        else {
+        let rules = Arc::clone(self.state(run).rules());
+        let entry = self.nodes[node].state.own_entry(node, &rules);
+        let Some(id) = entry.map(MemberEntry::consenter_id) else {
             return self.follow(run);
         };
         let machine = &self.nodes[node];
@@ -62,13 +61,9 @@ impl World<Bft> {
         );
         let InitialState { mut start, new_log } =
             opened.map_err(|error| format!("node {node} cannot start: {error}"))?;
-        if let Some(mark) = mark {
-            if self.bug.is_none() && self.wiped != Some(node) && !self.nodes[node].is_byzantine {
-                return Err(format!("node {node} reports its intact log as truncated"));
-            }
-            if log.append(&mark).and_then(|()| log.sync()).is_err() {
-                return self.disk_failed(run);
-            }
+        self.check_opened(node, start.may_have_forgotten)?;
+        if mark.is_some_and(|mark| log.append(&mark).and_then(|()| log.sync()).is_err()) {
+            return self.disk_failed(run);
         }
         start.halt_time = self.rng.pick(&HALT_TIMEOUTS);
         start.may_have_forgotten &= !self.has_bug(Bug::LostLogVotes);
@@ -81,6 +76,15 @@ impl World<Bft> {
         let mut member = Member::<Bft>::new(id, core, log);
         member.state.new_log = new_log;
         self.set_member(run, Some(member));
+        let window = self
+            .ledger(node)
+            .window_start(self.protocol.options.history_bytes);
+        let mut configs = self.protocol.configs.iter();
+        let listed = configs.find(|rules| rules.entry_of(node) == entry);
+        let first_signed = listed.ok_or("the config is in no block")?.number.0 + 1;
+        for number in window.max(first_signed)..self.ledger(node).height().0 {
+            self.note_stored(node, BlockNumber(number));
+        }
         self.execute_all(run, actions)
     }
 

@@ -11,7 +11,8 @@
 //! | `node`, `lifecycle` | a node's state; starting, joining and leaving |
 //! | `driver`, `blocks` | executing the core's actions; writing and fetching blocks |
 //! | `adversary` | the behaviour of Byzantine members |
-//! | `faults`, `operator` | data loss, pruning, long partitions and message filters; config updates |
+//! | `faults`, `operator` | pruning, long partitions and message filters; config updates |
+//! | `data_loss` | lost logs and disks, and the silence that follows |
 //! | `quorum`, `clients` | the members that are healed first; SDK clients |
 //! | `invariants` | feeds the checks in [`crate::invariants::bft`] |
 //! | `format` | trace lines |
@@ -22,6 +23,7 @@ mod cache;
 mod checks;
 mod clients;
 mod config;
+mod data_loss;
 mod driver;
 mod faults;
 mod format;
@@ -42,6 +44,7 @@ use configtx::bft::faulty_max;
 use consensus::bft::core::{Action, BftCore, Event};
 use consensus::bft::request::Request;
 use consensus::ticket::TicketId;
+use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, Submission};
 use protos::ConfigSeq;
 
@@ -72,6 +75,8 @@ pub struct Bft {
     initial_ledger: Ledger,
     /// All BFT configs that any node has written, oldest first.
     configs: Vec<Arc<Rules>>,
+    /// The members of the first config and of all requested updates.
+    memberships: Vec<Vec<MemberEntry>>,
     filter: Filter,
     /// The members that [`BftFault::CutOffMinority`] hits.
     minority: Vec<usize>,
@@ -157,6 +162,8 @@ impl Protocol for Bft {
             ledger: initial_ledger.clone(),
             backup: None,
             key_generation: 0,
+            oldest_key: 0,
+            loss: None,
             acknowledged: BTreeSet::new(),
         });
         for node in members.iter().cycle().skip(first).take(options.byzantine) {
@@ -181,6 +188,7 @@ impl Protocol for Bft {
             cache,
             configs: vec![initial_ledger.current_rules().expect("a valid config")],
             initial_ledger,
+            memberships: vec![entries],
             filter: Filter::default(),
             pruner: None,
             minority,
@@ -257,12 +265,27 @@ impl Protocol for Bft {
 
     fn inject(world: &mut World<Self>, run: Run, fault: BftFault) -> SimResult {
         match fault {
-            BftFault::Wipe(wipe) => world.lose_data(run.node, wipe)?,
+            BftFault::LoseData => world.lose_data(run.node)?,
             BftFault::Prune => world.prune(run.node),
             BftFault::Filter => world.start_filter(),
             BftFault::CutOffMinority => world.cut_off_minority(),
         }
         Ok(())
+    }
+
+    fn on_tick(world: &mut World<Self>, run: Run) -> SimResult {
+        world.review_loss(run.node);
+        Ok(())
+    }
+
+    fn on_log_synced(node: &mut NodeState, writes: &[LogWrite]) {
+        if let Some(loss) = node
+            .loss
+            .as_mut()
+            .filter(|_| writes.iter().any(|write| write.resets))
+        {
+            loss.note_complete_log();
+        }
     }
 
     fn on_crash(world: &mut World<Self>, node: usize) {

@@ -9,6 +9,7 @@ use configtx::chain_verify::ChainVerifier;
 use consensus::bft::opening::StoredChannel;
 use consensus::bft::proposal::ExpectedBlock;
 use consensus::bft::request::RequestId;
+use consensus::requirements::HistoryWindow;
 use consensus::ticket::TicketId;
 use consensus::wal::LogWrite;
 use consensus::{Keys, Member, MemberIdentity, Members, Revalidate, RevalidateError};
@@ -20,7 +21,9 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, Envelope, Height};
 
 use super::cache::Cache;
 use super::checks::Checks;
-use super::config::{Rules, owner};
+use super::config::{MemberEntry, Rules, owner};
+use super::data_loss::Loss;
+use super::keys::Key;
 use crate::kernel::{Rng, SimResult, violation};
 
 pub struct NodeState {
@@ -29,8 +32,21 @@ pub struct NodeState {
     pub(super) backup: Option<(SimDisk, Ledger)>,
     /// The generation of the newest key that was issued to the node.
     pub(super) key_generation: usize,
+    /// The generation of the key that the node had when it last lost data. It cannot use configs that list an earlier key.
+    pub(super) oldest_key: usize,
+    /// Set while the node counts as faulty because it has lost data.
+    pub(super) loss: Option<Loss>,
     /// The requests that the node has reported as committed.
     pub(super) acknowledged: BTreeSet<RequestId>,
+}
+
+impl NodeState {
+    /// Returns the entry of `node` in a config, if the node has its key.
+    pub(super) fn own_entry(&self, node: usize, rules: &Rules) -> Option<MemberEntry> {
+        rules
+            .entry_of(node)
+            .filter(|entry| entry.key.generation >= self.oldest_key)
+    }
 }
 
 #[derive(Default)]
@@ -50,7 +66,7 @@ pub struct MemberState {
 pub(super) struct Ledger {
     blocks: Vec<Arc<Block>>,
     synced: usize,
-    /// Of the blocks below this number, only the config blocks are served.
+    /// Of the blocks below this number, a node keeps only the first two, the last, and each config block with its predecessor.
     pub(super) pruned_below: u64,
     cache: Arc<Cache>,
 }
@@ -80,8 +96,23 @@ impl Ledger {
 
     /// Returns a block that is synced and not pruned.
     pub(super) fn read(&self, number: BlockNumber) -> Option<&Arc<Block>> {
-        let block = self.get(number).filter(|_| number.0 < self.synced().0);
-        block.filter(|block| number.0 >= self.pruned_below || is_config_block(block))
+        self.unpruned(number).filter(|_| number.0 < self.synced().0)
+    }
+
+    fn unpruned(&self, number: BlockNumber) -> Option<&Arc<Block>> {
+        let is_config = |number| self.get(number).is_some_and(|block| is_config_block(block));
+        let is_old = number.0 > 1 && number.next().0 < self.pruned_below;
+        self.get(number)
+            .filter(|_| !is_old || is_config(number) || is_config(number.next()))
+    }
+
+    /// Returns the number of the oldest block in the duplicate window of the synced blocks.
+    pub(super) fn window_start(&self, history_bytes: usize) -> u64 {
+        let mut window = HistoryWindow::new(history_bytes);
+        let outside = self.blocks[..self.synced]
+            .iter()
+            .rposition(|block| !window.includes(block));
+        outside.map_or(0, |index| index as u64 + 1)
     }
 
     /// Returns the blocks from number `first` on.
@@ -133,6 +164,8 @@ impl Ledger {
 pub(super) struct Channel<'a> {
     pub(super) ledger: &'a Ledger,
     pub(super) checks: &'a Checks,
+    pub(super) oldest_key: usize,
+    pub(super) history_bytes: usize,
 }
 
 impl StoredChannel for Channel<'_> {
@@ -149,14 +182,21 @@ impl StoredChannel for Channel<'_> {
     }
 
     fn stored_block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
-        // Pruning never takes away the blocks that a member needs to detect duplicates, which is all of a simulated chain.
-        Ok(self.ledger.get(number).map(|block| Block::clone(block)))
+        Ok(self.ledger.unpruned(number).map(|block| Block::clone(block)))
     }
 
     fn own_index(&self, members: &[Member]) -> Option<usize> {
-        members
-            .iter()
-            .position(|member| owner(member) == Some(self.checks.key.node))
+        let is_retired = |member: &Member| {
+            let identity = member.identity.as_ref();
+            let key = identity.and_then(|identity| Key::with_certificate(&identity.certificate));
+            key.is_some_and(|key| key.generation < self.oldest_key)
+        };
+        let is_own = |member| owner(member) == Some(self.checks.key.node) && !is_retired(member);
+        members.iter().position(is_own)
+    }
+
+    fn history_bytes(&self) -> usize {
+        self.history_bytes
     }
 }
 

@@ -56,8 +56,14 @@ impl World<Bft> {
                 members.insert(index, MemberEntry { id, key });
             }
         }
-        let faulty = self.count_byzantine(&members) + usize::from(self.protocol.options.wipe.is_some());
-        (members.len() >= 4 && faulty <= faulty_max(members.len())).then_some(members)
+        // Seeds with data loss need room for it in every config.
+        let loses_data = !self.protocol.options.wipes.is_empty();
+        let reserved = self.count_byzantine(&members) + usize::from(loses_data);
+        if members.len() < 4 || reserved > faulty_max(members.len()) || !self.tolerates(&members, None) {
+            return None;
+        }
+        self.protocol.memberships.push(members.clone());
+        Some(members)
     }
 
     /// No key is used twice, because the adversary obtains retired keys.

@@ -1,15 +1,17 @@
 //! The parameters that a seed draws. Changing the order of the draws changes the meaning of every seed.
 
 use configtx::bft::faulty_max;
+use consensus::requirements::HISTORY_BYTES;
 use protos::wire::orderer::{BatchSize, smartbft};
 
 use super::config::Settings;
-use super::faults::{BftFault, Wipe};
+use super::data_loss::Wipe;
+use super::faults::BftFault;
 use crate::kernel::{Fault, LinkQuality, Micros, Options, Rng};
 
 #[derive(Debug)]
 pub(super) struct BftOptions {
-    /// The number of Byzantine members. Byzantine and wiped members together number at most f.
+    /// The number of Byzantine members. The rest of f is available for members that have lost data.
     pub(super) byzantine: usize,
     /// Whether the faults stay the same for many timeouts: the adversary keeps one plan, and one minority is cut off most of
     /// the time. Faults that keep changing cancel each other's effects.
@@ -17,11 +19,16 @@ pub(super) struct BftOptions {
     pub(super) settings: Settings,
     /// Minimum and maximum time to validate a proposal.
     pub(super) validation: (Micros, Micros),
-    pub(super) wipe: Option<Wipe>,
+    /// The kinds of data loss. Empty in seeds without data loss.
+    pub(super) wipes: Vec<Wipe>,
+    /// The size of the duplicate window. Seeds with pruning use a small window, because only older blocks are pruned.
+    pub(super) history_bytes: usize,
     /// Whether a Byzantine node floods a member at the end of the fault phase.
     pub(super) flood: bool,
     /// Rate of fetches that reach no source.
     pub(super) fetch_failures: u64,
+    /// Rate of fetched blocks after which the member crashes.
+    pub(super) crash_in_fetch: u64,
     /// Whether the channel has migrated from Raft.
     pub(super) is_migrated: bool,
     /// The message size limit in the nodes' own settings.
@@ -32,7 +39,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let is_steady = rng.chance(200);
     // Calm seeds lose data and have few other faults. Most other faults cause a view change, which ends a recovery early.
     let is_calm = !is_steady && rng.chance(150);
-    let members = draw_members(rng, is_steady);
+    let members = draw_members(rng, is_steady, is_calm);
     let tolerated = faulty_max(members);
     let updates = rng.maybe_interval(if is_steady { 0 } else { 600 }, 800, 5_000);
     let mut settings = draw_settings(rng);
@@ -46,7 +53,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         settings.options.view_change_timeout = millis(rng.between(1_500, 2_500));
         (tolerated, rng.millis(15_000, 30_000))
     } else if is_calm {
-        (0, rng.millis(10_000, 20_000))
+        (rng.index(tolerated), rng.millis(10_000, 20_000))
     } else {
         let byzantine = rng.index(tolerated + 1).max(rng.index(tolerated + 1));
         (byzantine, rng.millis(6_000, 20_000))
@@ -65,22 +72,29 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let mut faults = draw_faults(rng, is_steady);
     let membership = updates.is_some() && rng.chance(700);
     faults.retain(|_| !is_calm || rng.chance(250));
-    let wipe = (is_calm || byzantine < tolerated && rng.chance(700))
-        .then(|| rng.pick(&[Wipe::Log, Wipe::All, Wipe::RestoreDisk, Wipe::RestoreDisk]));
-    faults.extend(wipe.map(|wipe| {
-        (
-            Fault::Protocol(BftFault::Wipe(wipe)),
-            Some(Micros(fault_duration.0 / 4)),
-        )
-    }));
+    let mut wipes = Vec::new();
+    if is_calm || byzantine < tolerated && rng.chance(700) {
+        wipes = draw_wipes(rng);
+        let interval = Micros(fault_duration.0 / rng.pick(&[4, 4, 12]));
+        faults.push((Fault::Protocol(BftFault::LoseData), Some(interval)));
+    }
+    let prunes = faults
+        .iter()
+        .any(|fault| matches!(fault, (Fault::Protocol(BftFault::Prune), Some(_))));
     let bft = BftOptions {
         byzantine,
         is_steady,
         settings,
         validation,
-        wipe,
+        wipes,
+        history_bytes: if prunes {
+            rng.pick(&[1, 4_000, 20_000])
+        } else {
+            HISTORY_BYTES
+        },
         flood: byzantine > 0 && rng.chance(100),
         fetch_failures: rng.pick(&[0, 300, 700]),
+        crash_in_fetch: rng.maybe_rate(300, 100),
         is_migrated: rng.chance(200),
         receive_bytes_max: rng.pick(&[2_000, 100 << 20]),
     };
@@ -107,6 +121,15 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         repeats: rng.maybe_rate(500, 150),
     };
     (common, bft)
+}
+
+fn draw_wipes(rng: &mut Rng) -> Vec<Wipe> {
+    let kinds = [Wipe::Log, Wipe::All, Wipe::RestoreDisk, Wipe::RestoreDisk];
+    if rng.chance(400) {
+        kinds.to_vec()
+    } else {
+        vec![rng.pick(&kinds)]
+    }
 }
 
 /// Returns limits under which a batch is full by size before it is full by count. BFT allows no limit below 10,240 bytes.
@@ -143,10 +166,11 @@ fn draw_faults(rng: &mut Rng, is_steady: bool) -> Vec<(Fault<BftFault>, Option<M
     ]
 }
 
-/// Large groups are slow to simulate, so they are rare. Steady seeds prefer groups in which Byzantine members can collude.
-fn draw_members(rng: &mut Rng, is_steady: bool) -> usize {
+/// Large groups are slow to simulate, so they are rare. Steady seeds and some calm seeds prefer groups with several faulty
+/// members.
+fn draw_members(rng: &mut Rng, is_steady: bool, is_calm: bool) -> usize {
     let large = 8 + rng.index(3);
-    if is_steady {
+    if is_steady || is_calm && rng.chance(300) {
         rng.pick(&[4, 5, 7, 7, 7, 7, 7, large])
     } else {
         rng.pick(&[4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6, 7, 7, 7, 7, large])

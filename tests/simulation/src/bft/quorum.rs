@@ -5,13 +5,13 @@ use crate::kernel::{SimResult, World};
 
 impl World<Bft> {
     /// Returns random correct members that complete a quorum of every config that the healthy nodes still have to pass.
-    /// A member that has lost data counts as faulty.
+    /// A member that has lost data counts as faulty until it has recovered.
     pub(super) fn missing_quorum(&mut self) -> SimResult<Vec<usize>> {
         let mut healthy = self.quorum.clone();
         for rules in self.protocol.configs.clone().iter().rev() {
             let order = self.rng.permutation(rules.members.len());
             let nodes = order.into_iter().map(|index| rules.members[index].key.node);
-            let correct = nodes.filter(|node| !self.nodes[*node].is_byzantine && self.wiped != Some(*node));
+            let correct = nodes.filter(|node| !self.is_faulty(*node));
             let (present, others): (Vec<_>, Vec<_>) = correct.partition(|node| healthy.contains(node));
             let missing = rules.core().quorum().saturating_sub(present.len());
             healthy.extend(others.get(..missing).ok_or("more than f members are faulty")?);

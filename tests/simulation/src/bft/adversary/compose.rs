@@ -350,12 +350,9 @@ impl World<Bft> {
         sign_view_data(&data, signer.consenter_id(), &self.keys_of(signer))
     }
 
-    /// Returns the removed members and replaced keys. The adversary obtains such a key once no honest node can return to a
-    /// config that lists it; until then it would count towards f.
+    /// Returns the removed members and replaced keys. Such a key counts towards f while an honest node may use a config that
+    /// lists it, so the adversary uses it only while all honest ledgers are past those configs.
     fn retired_members(&self) -> Vec<MemberEntry> {
-        if self.protocol.options.wipe.is_some() {
-            return Vec::new();
-        }
         let (configs, height) = (&self.protocol.configs, self.lowest_honest_height());
         let (passed, _) = configs.split_at(configs.partition_point(|rules| rules.number.0 < height));
         let Some((oldest_in_use, earlier)) = passed.split_last() else {
