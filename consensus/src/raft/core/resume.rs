@@ -30,6 +30,8 @@ pub(super) enum LogLoss {
     BehindLeader { last: u64, commit: u64 },
     #[error("log entry {0} does not match the corresponding block in the ledger")]
     OtherBlock(u64),
+    #[error("the log is corrupt: the voters at entry {0} include the invalid id 0")]
+    InvalidVoter(u64),
 }
 
 pub(super) fn resume(
@@ -116,8 +118,13 @@ fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
     newest.or_else(|| Some(log.checkpoint.as_ref()?.block.clone()))
 }
 
-/// Returns the base of the window and its entries, or an error if entries are missing.
+/// Returns the base of the window and its entries, or an error if entries are missing or a voter is invalid.
 fn layout(log: &LogState) -> Result<(LogPosition, Vec<LogEntry>), LogLoss> {
+    // raft-rs panics if it is started with this id among the voters.
+    let (index, voters) = applied(log);
+    if voters.contains(&ConsenterId(0)) {
+        return Err(LogLoss::InvalidVoter(index));
+    }
     let checkpoint = log.checkpoint.as_ref();
     let covered = checkpoint.map_or(0, |checkpoint| checkpoint.index);
     let mut entries = log.entries.clone();

@@ -330,6 +330,22 @@ fn a_log_behind_the_ledger_is_lost() {
 }
 
 #[test]
+fn log_with_voter_zero_is_reported_as_corrupt() {
+    let mut world = World::running(&[1, 2, 3]);
+    let lost = world.follower();
+    world.crash(lost);
+    let members = &mut world.nodes.get_mut(&lost).unwrap().log.members;
+    members.voters.push(ConsenterId(0));
+    world.start(lost).unwrap();
+    world.run();
+    let Some(Action::End(Ended::LostLog { reason })) = &world.nodes[&lost].ended else {
+        panic!("the member participates despite its corrupt log");
+    };
+    assert!(reason.contains("include the invalid id 0"), "{reason}");
+    assert!(reason.ends_with("add it again"), "{reason}");
+}
+
+#[test]
 fn copied_log_blocks_startup_until_accepted() {
     let mut world = World::running(&[1, 2, 3]);
     let copied = world.follower();
