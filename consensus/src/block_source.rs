@@ -14,8 +14,7 @@ use crate::support::{BlockReadError, ConsenterSupport, WriteError, find_block};
 /// Fetches a channel's blocks from other orderers. Blocks are verified, since orderers may be Byzantine.
 pub trait BlockSource: Send + Sync {
     /// Returns the heights that other orderers report within the pull timeout. Queries `consenters` at their cluster
-    /// addresses, and all orderers at their client endpoints. Later requests to this source also go to
-    /// `consenters`, even if the current config does not list them.
+    /// addresses, and all orderers at their client endpoints.
     fn heights(&self, consenters: Vec<Member>) -> BoxFuture<'static, Heights>;
 
     /// Returns the header hashes of block 1 as served by other orderers. Each block is verified against the genesis

@@ -11,13 +11,12 @@ use consensus::block_source::{Fork, Heights};
 use consensus::{BlockSource, Member, WriteError};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join, join_all};
-use parking_lot::Mutex;
 use protos::block::{Hash, last_config};
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 
 use super::driver::{Job, NoWatcher, Watcher, drive};
-use super::endpoints::{Endpoint, add_members, endpoint_of, endpoints};
+use super::endpoints::{Endpoint, endpoint_of, endpoints};
 use super::link::{Link, within};
 use super::plan::{Goal, SourceError};
 use super::puller::Puller;
@@ -28,30 +27,11 @@ use crate::cluster::TlsKey;
 pub struct ChannelSource {
     puller: Arc<Puller>,
     appender: Arc<dyn Appender>,
-    /// The consenters that were queried for their heights, one per address. They remain sources, because a node that
-    /// rejoins with the genesis block queries its former consenters, which may be the only nodes with its blocks.
-    queried: Mutex<Vec<Member>>,
 }
 
 impl ChannelSource {
     pub fn new(puller: Arc<Puller>, appender: Arc<dyn Appender>) -> Self {
-        Self {
-            puller,
-            appender,
-            queried: Mutex::default(),
-        }
-    }
-
-    fn remember(&self, consenters: &[Member]) {
-        let mut queried = self.queried.lock();
-        queried.retain(|known| consenters.iter().all(|new| new.address() != known.address()));
-        queried.extend_from_slice(consenters);
-    }
-
-    fn sources(&self, bundle: &Bundle) -> Vec<Link> {
-        let mut sources = self.puller.sources(bundle);
-        add_members(&mut sources, &self.queried.lock(), bundle);
-        self.links(sources)
+        Self { puller, appender }
     }
 
     fn link(&self, endpoint: Endpoint) -> Link {
@@ -76,7 +56,6 @@ impl ChannelSource {
             appender: Arc::clone(&self.appender),
             goal,
             endpoints: None,
-            extra_sources: self.queried.lock().clone(),
             anchor: None,
             has_quorum: false,
         };
@@ -104,7 +83,6 @@ impl BlockSource for ChannelSource {
         let Some(bundle) = self.appender.bundle() else {
             return async { Heights::default() }.boxed();
         };
-        self.remember(&consenters);
         let time = self.puller.limits().pull_timeout;
         let links = self.links(endpoints(&bundle));
         let theirs = consenters.into_iter().map(|consenter| {
@@ -130,7 +108,10 @@ impl BlockSource for ChannelSource {
         let Some(bundle) = self.appender.bundle() else {
             return async { Vec::new() }.boxed();
         };
-        let (links, time) = (self.sources(&bundle), self.puller.limits().pull_timeout);
+        let (links, time) = (
+            self.links(self.puller.sources(&bundle)),
+            self.puller.limits().pull_timeout,
+        );
         async move {
             let asked = links.iter().map(|link| within(time, first_block(link, &bundle)));
             let shown = join_all(asked).await.into_iter().filter_map(Result::ok);
@@ -160,7 +141,10 @@ impl BlockSource for ChannelSource {
         let Some(bundle) = self.appender.bundle() else {
             return async { None }.boxed();
         };
-        let (links, time) = (self.sources(&bundle), self.puller.limits().pull_timeout);
+        let (links, time) = (
+            self.links(self.puller.sources(&bundle)),
+            self.puller.limits().pull_timeout,
+        );
         async move {
             let asked = links.iter().map(|link| newest_config(link, &bundle));
             let answers = join_all(asked.map(|asked| within(time, asked))).await;
@@ -184,7 +168,7 @@ impl BlockSource for ChannelSource {
             return async { None }.boxed();
         };
         let link = endpoint_of(&other, &bundle).map(|endpoint| self.link(endpoint));
-        let sources = self.sources(&bundle);
+        let sources = self.links(self.puller.sources(&bundle));
         let sources: Vec<_> = sources.into_iter().map(Arc::new).collect();
         let (ledger, limits) = (Arc::clone(&self.appender), self.puller.limits());
         async move { fork::find(&link?, &*ledger, &sources, limits).await.ok()? }.boxed()

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
+use consensus::WriteError;
 use consensus::block_source::Fork;
-use consensus::{Member, WriteError};
 use futures::future::{AbortHandle, Abortable, Aborted, BoxFuture};
 use futures::stream::{FuturesOrdered, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
@@ -25,7 +25,7 @@ use sdk::deliver::DeliverStream;
 use sdk::history::Ancestry;
 use tokio::time::Instant;
 
-use super::endpoints::{Endpoint, add_members};
+use super::endpoints::Endpoint;
 use super::link::{self, Link};
 use super::plan::{Action, Goal, Limits, Plan, SourceError, SourceId};
 use super::puller::Puller;
@@ -45,8 +45,6 @@ pub struct Job {
     pub goal: Goal,
     /// Fixed sources, or `None` to follow the current config.
     pub endpoints: Option<Vec<Endpoint>>,
-    /// Consenters to fetch from in addition to the fixed or configured sources.
-    pub extra_sources: Vec<Member>,
     /// A block with a trusted header.
     pub anchor: Option<Anchor>,
     /// The config at the anchor, or a later one, requires a signature quorum.
@@ -170,7 +168,6 @@ impl Driver {
     fn take_sources(&mut self, bundle: &Bundle) {
         let fixed = self.job.endpoints.clone();
         let mut wanted = fixed.unwrap_or_else(|| self.job.puller.sources(bundle));
-        add_members(&mut wanted, &self.job.extra_sources, bundle);
         // Start at a random source to spread the load.
         let turn = if wanted.is_empty() {
             0

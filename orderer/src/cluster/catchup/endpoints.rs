@@ -39,17 +39,12 @@ pub fn sources(config: &Bundle, consenters: &ConsenterTable) -> Vec<Endpoint> {
     let mut found = endpoints(config);
     let members = consenters.members(config, &ConsenterMetadata::default());
     let members = members.ok().flatten().unwrap_or_default();
-    add_members(&mut found, &members, config);
-    found
-}
-
-/// Appends the cluster endpoints of `members` that `found` lacks.
-pub fn add_members(found: &mut Vec<Endpoint>, members: &[Member], config: &Bundle) {
     for endpoint in members.iter().filter_map(|member| endpoint_of(member, config)) {
         if found.iter().all(|known| known.address != endpoint.address) {
             found.push(endpoint);
         }
     }
+    found
 }
 
 /// Returns the cluster endpoint of `member` with the CAs of all organisations, or `None` if its address is invalid.

@@ -87,27 +87,34 @@ fn member(orderer: &TestOrderer) -> Member {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn rejoining_node_fetches_from_former_consenter_missing_in_genesis() {
-    let (chain, listed) = orderers(9, &[Fault::None]).await;
+/// Returns a source that has queried the last of the orderers, which is unlisted and serves a signed divergent chain.
+async fn source_after_query_of_unlisted_orderer() -> (ChannelSource, Vec<TestOrderer>) {
+    let (chain, mut orderers) = orderers(9, &[Fault::None]).await;
+    let divergent = chain.fork();
+    divergent.reconfigure("3s");
+    divergent.grow(20, 10);
+    chain.grow(3, 20);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let former = TestOrderer::serve(listener, &chain, Fault::None);
-    listed[0].kill();
-    let ledger = MemoryLedger::beginning(&chain);
-    let source = ChannelSource::new(puller(testing::orderer()), ledger.clone());
-    in_time(source.heights(vec![member(&former)])).await;
-    let first_blocks = async {
-        loop {
-            // A single request may time out on a loaded machine.
-            match source.first_blocks().await {
-                found if found.is_empty() => tokio::time::sleep(Duration::from_millis(100)).await,
-                found => return found,
-            }
-        }
-    };
-    assert_eq!(in_time(first_blocks).await, [*chain.blocks()[1].hash()]);
-    in_time(source.catch_up(BlockNumber(8))).await.unwrap();
-    assert_eq!(ledger.blocks(), chain.blocks());
+    orderers.push(TestOrderer::serve(listener, &divergent, Fault::None));
+    let source = ChannelSource::new(puller(testing::orderer()), MemoryLedger::holding(&chain));
+    in_time(source.heights(vec![member(&orderers[1])])).await;
+    (source, orderers)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queried_but_unlisted_orderer_supplies_no_config() {
+    let (source, orderers) = source_after_query_of_unlisted_orderer().await;
+    orderers[0].kill();
+    let config = in_time(source.newest_config()).await;
+    assert_eq!(config.and_then(|block| block.header), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queried_but_unlisted_orderer_causes_no_fork_error() {
+    let (source, _orderers) = source_after_query_of_unlisted_orderer().await;
+    // No listed orderer has block 20, so the fetch must keep waiting.
+    let fetch = tokio::time::timeout(Duration::from_secs(2), source.catch_up(BlockNumber(20)));
+    fetch.await.unwrap_err();
 }
 
 /// Returns the orderers' chain and a local chain that diverges at block 301.
@@ -254,7 +261,6 @@ async fn mutual_tls_fetch_skips_own_endpoint_by_certificate() {
             authorities: vec![pem::parse(authority.pem()).unwrap().into_contents().into()],
         }]),
         anchor: None,
-        extra_sources: Vec::new(),
         has_quorum: false,
     };
     let ledger = MemoryLedger::beginning(&chain);

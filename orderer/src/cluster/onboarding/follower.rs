@@ -273,7 +273,6 @@ impl Work {
                 number: join.number(),
                 hash: *join.block.hash(),
             }),
-            extra_sources: Vec::new(),
             has_quorum: join.is_some_and(|join| Requirements::for_config(&join.config).signature_quorum),
         };
         drive(job, self).await

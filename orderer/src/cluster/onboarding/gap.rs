@@ -48,7 +48,6 @@ pub async fn fetch(puller: Arc<Puller>, gap: Gap) -> Result<(), FetchError> {
         appender: gap.appender,
         goal: Goal::Through(gap.through),
         anchor: gap.anchor,
-        extra_sources: Vec::new(),
         has_quorum: Requirements::for_config(&gap.config).signature_quorum,
     };
     let (trouble, seen) = watch::channel(None);

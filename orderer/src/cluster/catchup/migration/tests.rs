@@ -1,12 +1,16 @@
 //! A node among four members of a migrated channel, of which the first is faulty.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use configtx::Bundle;
 use consensus::{BlockSource as _, Member};
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
 use protos::{BlockNumber, ConsenterId, SealedBlock};
+use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::cluster::catchup::driver::{Job, NoWatcher, drive};
 use crate::cluster::catchup::holder::{self, BlockRange};
@@ -30,24 +34,25 @@ struct Members {
 impl Members {
     /// Starts members that all serve the real chain.
     async fn start() -> Self {
+        Self::start_with_delay(None).await
+    }
+
+    /// Delays the responses of the honest members.
+    async fn start_with_delay(delay: Option<Duration>) -> Self {
         let (mut orderers, mut addresses) = (Vec::new(), Vec::new());
-        for _ in 0..4 {
+        for index in 0..4 {
             let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
             orderers.push(orderer);
-            addresses.push(address);
+            addresses.push(match delay {
+                Some(delay) if index > 0 => delaying_proxy(address, delay).await,
+                _ => address,
+            });
         }
         let raft = SignedChain::raft(&addresses);
         let migrated = raft.clone().with_data(39, "real").migrated();
         let members = Self {
             orderers,
-            first: Member {
-                id: ConsenterId(1),
-                host: addresses[0].ip().to_string(),
-                port: addresses[0].port(),
-                client_tls_cert: Bytes::new(),
-                server_tls_cert: Bytes::new(),
-                identity: None,
-            },
+            first: member(addresses[0]),
             forged: raft.with_data(50, "forged").blocks,
             real: migrated.clone().with_data(2, "real").blocks,
             migrated,
@@ -63,9 +68,46 @@ impl Members {
     }
 }
 
+fn member(address: SocketAddr) -> Member {
+    Member {
+        id: ConsenterId(1),
+        host: address.ip().to_string(),
+        port: address.port(),
+        client_tls_cert: Bytes::new(),
+        server_tls_cert: Bytes::new(),
+        identity: None,
+    }
+}
+
+async fn delaying_proxy(target: SocketAddr, delay: Duration) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(relay(client, target, delay));
+        }
+    });
+    address
+}
+
+async fn relay(mut client: TcpStream, target: SocketAddr, delay: Duration) -> io::Result<()> {
+    let mut server = TcpStream::connect(target).await?;
+    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
+        (client.split(), server.split());
+    let responses = async {
+        let mut buffer = vec![0; 1 << 20];
+        while let count @ 1.. = from_server.read(&mut buffer).await? {
+            tokio::time::sleep(delay).await;
+            to_client.write_all(&buffer[..count]).await?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(io::copy(&mut from_client, &mut to_server), responses).map(drop)
+}
+
 fn puller() -> Arc<Puller> {
     let limits = Limits {
-        pull_timeout: std::time::Duration::from_secs(20),
+        pull_timeout: Duration::from_secs(20),
         ..limits()
     };
     Arc::new(Puller::plain(Arc::new(testing::orderer()), limits))
@@ -88,12 +130,31 @@ async fn blocks_forged_under_the_raft_config_are_not_stored() {
             goal: Goal::Through(BlockNumber(42)),
             endpoints: None,
             anchor,
-            extra_sources: Vec::new(),
             has_quorum: anchor.is_some(),
         };
         in_time(drive(job, &mut NoWatcher)).await.unwrap();
         assert_eq!(ledger.blocks(), members.real);
     }
+}
+
+/// With the faulty member, three former consenters would be a majority that reports no migration.
+#[tokio::test(flavor = "multi_thread")]
+async fn queried_former_consenters_cannot_hide_a_migration() {
+    let members = Members::start_with_delay(Some(Duration::from_millis(100))).await;
+    members.serve(0..1, &members.forged);
+    let mut former = Vec::new();
+    for _ in 0..3 {
+        let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+        orderer.set_blocks(SignedChain::CHANNEL, &members.real[..1]);
+        former.push(member(address));
+    }
+    let ledger = MemoryLedger::with_blocks(&members.real[..1]);
+    let source = ChannelSource::new(puller(), ledger.clone());
+    in_time(source.heights(former)).await;
+    let fetched = in_time(source.catch_up(BlockNumber(42))).await;
+    assert_eq!(ledger.blocks()[1].hash(), members.real[1].hash());
+    fetched.unwrap();
+    assert_eq!(ledger.blocks(), members.real);
 }
 
 #[tokio::test(flavor = "multi_thread")]
