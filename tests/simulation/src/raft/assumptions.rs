@@ -1,5 +1,5 @@
-//! The assumptions of the fault model. Each one is a documented limit of ADR 017, and no other code restricts
-//! the faults.
+//! The assumptions of the fault model. Each one is a documented limit of ADR 017 or ADR 019, and no other code
+//! restricts the faults.
 
 use consensus::raft::first_block_metadata;
 use ledger::disk::SimDisk;
@@ -94,11 +94,68 @@ impl World<Raft> {
 
     /// A removal deletes the ledger and the log entries of its blocks. If no member has these blocks any more, every log
     /// that contained them is lost.
-    pub(super) fn other_member_has_blocks(&self, except: usize, height: Height) -> bool {
+    pub(super) fn may_remove_channel(&self, node: usize) -> bool {
+        let height = self.height(node).max(self.nodes[node].state.former_height);
+        self.may_lose_blocks(node) && self.other_member_has_blocks(node, height)
+    }
+
+    fn other_member_has_blocks(&self, except: usize, height: Height) -> bool {
         let members = self.active_memberships().into_iter().next().unwrap_or_default();
         members
             .iter()
             .any(|(node, _)| *node != except && self.nodes[*node].state.synced >= height)
+    }
+
+    /// A node fetches blocks only from the orderers that it knows, so progress requires that one of them is reachable and has
+    /// the node's next config, or the blocks that the node has lost. Returns the nodes for which this does not hold among
+    /// `nodes`. The result is empty while any node that is behind can still advance, so a stall for another reason remains
+    /// a violation.
+    pub(super) fn stranded(&self, nodes: &[usize]) -> Vec<usize> {
+        // The ledger and the sources of a node are known only while it runs.
+        let is_down = |node: &usize| self.nodes[*node].runs > 0 && self.run_of(*node).is_none();
+        let is_starting = |node: &usize| self.nodes[*node].runs == 0 && self.quorum.contains(node);
+        if nodes.iter().any(|node| is_down(node) || is_starting(node)) {
+            return Vec::new();
+        }
+        let newest = nodes.iter().map(|node| self.config_of(*node)).max();
+        let newest = Height::of_tip(newest.unwrap_or_default());
+        let goal = |node: usize| newest.max(self.nodes[node].state.former_height);
+        let synced = |node: usize| self.nodes[node].state.synced.max(Height(1));
+        let is_behind = |node: &usize| self.nodes[*node].runs > 0 && synced(*node) < goal(*node);
+        let can_advance = |node: &usize| {
+            let can_supply = |source: usize| {
+                self.config_of(source) > self.config_of(*node) || synced(source) >= goal(*node)
+            };
+            let mut sources = self.sources(*node).into_iter();
+            sources.any(|source| nodes.contains(&source) && can_supply(source))
+                || self.has_voting_majority(self.config_of(*node), nodes)
+        };
+        let behind: Vec<_> = nodes.iter().copied().filter(is_behind).collect();
+        if behind.iter().any(can_advance) {
+            Vec::new()
+        } else {
+            behind
+        }
+    }
+
+    /// Such a majority has every entry that was committed under `config`, so it must write the blocks without a source.
+    fn has_voting_majority(&self, config: BlockNumber, nodes: &[usize]) -> bool {
+        let block = self.invariants.no_fork.get(config);
+        let members = block
+            .and_then(|block| self.membership_after(block))
+            .unwrap_or_default();
+        let mut voters = self.complete_members(&members);
+        voters.retain(|node| nodes.contains(node) && self.member_of(*node).is_some());
+        voters.len() > members.len() / 2
+    }
+
+    /// An operator intervenes only if a later config exists and no orderer that the node knows, reachable or not, has it.
+    pub(super) fn may_rejoin_with_newest_config(&self, node: usize) -> bool {
+        let own = self.config_of(node);
+        let has_next_config = |source: usize| self.config_of(source) > own;
+        own.max(self.nodes[node].state.join_block) < self.newest_config_block()
+            && !self.sources(node).into_iter().any(has_next_config)
+            && self.may_remove_channel(node)
     }
 
     /// The only consenter of the genesis block would start a second chain from that block, so it joins with the newest

@@ -141,9 +141,7 @@ impl World<Raft> {
     }
 
     fn remove_channel(&mut self, run: Run, joins_late: bool) -> SimResult {
-        let node = run.node;
-        let height = self.height(node).max(self.nodes[node].state.former_height);
-        if !self.may_lose_blocks(node) || !self.other_member_has_blocks(node, height) {
+        if !self.may_remove_channel(run.node) {
             return Ok(());
         }
         self.remove_and_join(run, joins_late)

@@ -1,6 +1,6 @@
 //! The state of a Raft node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -98,8 +98,6 @@ pub struct MemberState {
     pub(super) unsynced_blocks: Vec<AppendedBlock>,
     /// The last block that the core has requested to be pulled.
     pub(super) catch_up: Option<BlockNumber>,
-    /// The consenters that were queried for their heights, which remain block sources.
-    pub(super) queried: BTreeSet<usize>,
     pub(super) channel_query: Option<ChannelQuery>,
 }
 

@@ -24,11 +24,7 @@ impl World<Raft> {
         let Some(query) = ChannelQuery::new(self.state(run), first, former) else {
             return self.schedule_for(run, Micros(0), |world, run| world.step(run, Event::ChannelIsNew));
         };
-        let owner = |other: &Member| Material::get().owner(&other.server_tls_cert);
-        self.with_member(run, |member| {
-            member.state.queried.extend(query.others.iter().filter_map(owner));
-            member.state.channel_query = Some(query);
-        });
+        self.with_member(run, |member| member.state.channel_query = Some(query));
         self.schedule_for(run, QUERY_LATENCY, Self::poll_channel_query);
     }
 
@@ -105,7 +101,6 @@ impl World<Raft> {
 
     /// A member without a log asks `node`, a candidate, for its height.
     pub(super) fn fetch_height(&mut self, run: Run, candidate: Candidate, node: usize) -> SimResult {
-        self.with_member(run, |member| member.state.queried.extend([node]));
         let height = self.reported_height(run.node, node);
         let event = height.and_then(|height| candidate_height(self.state(run), candidate, height));
         event.map_or(Ok(()), |event| self.step(run, event))

@@ -6,15 +6,14 @@ use crate::kernel::{SimResult, World};
 
 impl World<Raft> {
     /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a source
-    /// for a node that cannot get the blocks that it needs from the others.
+    /// of a [stranded](Self::stranded) node.
     pub(super) fn missing_quorum_nodes(&mut self) -> SimResult<Vec<usize>> {
         let mut quorum = self.quorum.clone();
         for members in self.active_memberships() {
             self.add_majority(&members, &mut quorum);
         }
         let added = quorum.split_off(self.quorum.len());
-        // The sources of a node are known only once it runs.
-        if !added.is_empty() || quorum.iter().any(|node| self.run_of(*node).is_none()) {
+        if !added.is_empty() {
             return Ok(added);
         }
         let stranded = self.stranded(&quorum).into_iter();
