@@ -147,9 +147,10 @@ impl Silence {
 
 impl Goal {
     fn is_passed(&self, state: Snapshot) -> bool {
-        // As the leader of this view, the member may have proposed more than the others have seen.
-        let is_decided = state.sequence() > self.position.sequence && !state.is_leader();
+        let is_decided = state.sequence() > self.position.sequence && state.running >= self.position.view;
         let is_later_view = state.running > self.position.view.max(self.starting_view);
-        state.is_in_view() && (is_later_view || is_decided && state.running >= self.position.view)
+        // As the leader, the member may have proposed more than the others have seen. This includes a later view: a
+        // silent member starts none, so it may have started that view before the loss.
+        state.is_in_view() && !state.is_leader() && (is_decided || is_later_view)
     }
 }

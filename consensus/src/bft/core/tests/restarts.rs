@@ -148,6 +148,46 @@ fn restored_member_does_not_vote_twice() {
 }
 
 #[test]
+fn silent_leader_does_not_propose_again_after_delayed_new_view() {
+    let mut world = World::running(1..=4);
+    world.loses = |_, _, content| matches!(content, Content::HeartBeat(_) | Content::NewView(_));
+    for _ in 0..20 * SECOND {
+        if world.core(2).snapshot().running == 0 {
+            world.ticks(1);
+        }
+    }
+    world.cut_off(2);
+    world.submit(2, request("a"));
+    world.run();
+    let voted = world.node(2).votes(1);
+    assert_eq!(voted.len(), 1);
+    let is_new_view = |content: &&Content| matches!(content, Content::NewView(_));
+    let new_view = world.node(2).sent.iter().find(is_new_view).unwrap().clone();
+
+    // The leader of view 1 loses its log, and nothing tells it that this view is starting.
+    world.crash(2);
+    let node = world.node(2);
+    node.log = crate::wal::LogState::default();
+    node.may_have_forgotten = true;
+    world.cut.clear();
+    world.loses = |_, _, content| matches!(content, Content::ViewChange(_) | Content::ViewData(_));
+    world.start(2);
+    world.ticks(2 * SECOND);
+    for id in [1, 3, 4] {
+        world.forge(2, id, new_view.clone());
+    }
+    world.submit(2, request("b"));
+    world.ticks(10 * SECOND);
+    assert_eq!(world.core(2).snapshot().running, 1);
+    assert_eq!(world.node(2).votes(1), voted);
+
+    world.loses = |_, _, _| false;
+    world.ticks(60 * SECOND);
+    assert!(world.node(2).notices.contains(&Notice::VotesAgain));
+    assert!(world.nodes.values().all(|node| node.height() == 2));
+}
+
+#[test]
 fn log_is_initialized_before_the_first_vote() {
     let mut world = World::running(1..=4);
     for id in 1..=4 {
