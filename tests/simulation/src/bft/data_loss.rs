@@ -1,14 +1,21 @@
 //! Data loss: the faults, the limit of f faulty members, and the checks of a member's silence (`docs/spec/bft.md` §3.11).
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use configtx::bft::faulty_max;
+use consensus::bft::core::TICK;
 use consensus::bft::records::Record;
 use consensus::wal::LogWrite;
 use ledger::disk::SimDisk;
+use prost::Message as _;
 use protos::Height;
+use protos::wire::smartbftprotos::Message;
+use protos::wire::smartbftprotos::message::Content;
 
 use super::config::MemberEntry;
 use super::{Bft, NODES};
-use crate::kernel::{SimLog, SimResult, World, violation};
+use crate::kernel::{Micros, Run, SimLog, SimResult, World, violation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wipe {
@@ -27,6 +34,25 @@ pub(super) struct Loss {
     /// The lowest height of the member and of all correct nodes.
     lowest_height: Height,
     phase: Phase,
+    known_views: KnownViews,
+}
+
+/// The views that honest members have announced to a member during its current silence.
+#[derive(Default)]
+struct KnownViews {
+    /// The view in the first state of each node.
+    reported: BTreeMap<usize, u64>,
+    requested: u64,
+    /// Later requests do not count. This is one resend interval after the member has set its target.
+    deadline: Option<Micros>,
+}
+
+impl KnownViews {
+    /// Whether the member has received states, and `view` is above all that it knows of.
+    fn is_new(&self, view: u64) -> bool {
+        let reported = self.reported.values().max();
+        reported.is_some_and(|reported| view > self.requested.max(*reported))
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,6 +114,7 @@ impl World<Bft> {
             voted_view: self.protocol.invariants.one_vote.last_view(node),
             lowest_height: self.lowest_height(|other| other == node || !self.is_faulty(other)),
             phase: Phase::Undetected,
+            known_views: KnownViews::default(),
         });
         self.wipe(node, wipe)?;
         // A backup from before the first log write is the same as an erased disk.
@@ -151,11 +178,48 @@ impl World<Bft> {
             self.end_silence(node)?;
         }
         for entry in &write.entries {
-            if let Ok(Record::Commit(commit)) = Record::decode(&entry.data) {
-                self.protocol.invariants.one_vote.logged(node, &commit);
+            if let Ok(record) = Record::decode(&entry.data) {
+                self.protocol.invariants.one_vote.logged(node, &record);
             }
         }
         Ok(())
+    }
+
+    /// Records the states and view change requests that a silent member receives.
+    pub(super) fn note_received(&mut self, node: usize, sender: usize, payload: &Bytes) {
+        let (is_faulty, is_honest) = (self.is_faulty(sender), !self.nodes[sender].is_byzantine);
+        let loss = self.nodes[node].state.loss.as_mut();
+        let Some(Loss { known_views, .. }) = loss.filter(|loss| loss.phase == Phase::Silent) else {
+            return;
+        };
+        let is_in_time = known_views.deadline.is_none_or(|deadline| self.now < deadline);
+        match Message::decode(payload.clone()).unwrap_or_default().content {
+            Some(Content::StateTransferResponse(state)) => {
+                if is_honest {
+                    known_views.reported.entry(sender).or_insert(state.view_num);
+                }
+                self.protocol
+                    .invariants
+                    .one_vote
+                    .received_state(node, state.sequence, is_faulty);
+            }
+            Some(Content::ViewChange(request)) if is_honest && is_in_time => {
+                known_views.requested = known_views.requested.max(request.next_view);
+            }
+            _ => {}
+        }
+    }
+
+    /// Records that a silent member has set or raised its target.
+    pub(super) fn note_target(&mut self, run: Run) {
+        let interval = self.state(run).rules().core().resend_interval;
+        let ticks = u64::try_from(interval.as_millis() / TICK.as_millis()).expect("a short interval");
+        let machine = &mut self.nodes[run.node];
+        if let Some(loss) = &mut machine.state.loss {
+            loss.known_views
+                .deadline
+                .get_or_insert(self.now + Micros(machine.tick.0 * ticks));
+        }
     }
 
     /// A correct member never becomes silent. Planted bugs must be caught by their other effects.
@@ -164,13 +228,14 @@ impl World<Bft> {
             return Err(format!("silence: node {node} stops voting, but has lost no data"));
         }
         if let Some(loss) = &mut self.nodes[node].state.loss {
-            loss.phase = Phase::Silent;
+            (loss.phase, loss.known_views) = (Phase::Silent, KnownViews::default());
         }
         Ok(())
     }
 
     /// A silent member may resume voting only in a later view, or after a block that a correct node did not have at the time
-    /// of the loss. The member counts towards f, so f+1 of its q-1 states are from correct members.
+    /// of the loss. The member counts towards f, so f+1 of its q-1 states are from correct members. It cannot know that
+    /// it has voted in a view that no state or request announces.
     fn end_silence(&mut self, node: usize) -> SimResult {
         let view = self
             .member_of(node)
@@ -179,7 +244,8 @@ impl World<Bft> {
         let (Some(view), Some(loss)) = (view, &mut self.nodes[node].state.loss) else {
             return Ok(());
         };
-        if Some(view) <= loss.voted_view && height <= loss.lowest_height {
+        let is_later_view = Some(view) > loss.voted_view || loss.known_views.is_new(view);
+        if !is_later_view && height <= loss.lowest_height {
             return Err(format!(
                 "silence: node {node} resumes voting in view {view} at height {height}, where it may have voted before"
             ));

@@ -88,6 +88,7 @@ impl World<Bft> {
             Action::Notice(Notice::ViewChanged { view }) if !self.nodes[run.node].is_byzantine => {
                 self.check_view_start(run.node, view)?;
             }
+            Action::Notice(Notice::Silent { .. }) => self.note_target(run),
             // A simulated catch-up never waits for an unresponsive node, so there is nothing to cancel.
             Action::EndCatchUp | Action::Notice(_) => {}
             Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),
@@ -183,9 +184,7 @@ impl World<Bft> {
                 if payload.first() == Some(&NEW_VIEW_KEY) {
                     self.with_member(run, |member| member.state.new_views.push(payload.clone()));
                 }
-                if self.nodes[run.node].state.loss.is_some() && !self.is_faulty(sender) {
-                    self.protocol.invariants.one_vote.received(run.node, &payload);
-                }
+                self.note_received(run.node, sender, &payload);
                 self.step(run, Event::Received { from, payload })
             }
             // The driver validates a forwarded envelope before the core sees it.

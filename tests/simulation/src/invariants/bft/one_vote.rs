@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use configtx::bft::made_for;
+use consensus::bft::records::Record;
 use prost::Message as _;
 use protos::block::{SLOT_SIGNATURES, metadata};
 use protos::der::{OCTET_STRING, Reader};
-use protos::wire::common::{Block, IdentifierHeader, MetadataSignature};
+use protos::wire::common::{Block, IdentifierHeader, MetadataSignature, OrdererBlockMetadata};
 use protos::wire::smartbftprotos::message::Content;
-use protos::wire::smartbftprotos::{Commit, Message, ViewData};
+use protos::wire::smartbftprotos::{Commit, ViewData, ViewMetadata};
 
 use crate::invariants::Violation;
 
@@ -35,8 +36,14 @@ struct Voter {
     has_seen_signature: bool,
     /// The digest and the view of the newest Commit in the log since the loss, if it finishes a proposal of an earlier view.
     logged: Option<(String, u64)>,
+    /// The last sequence that the log shows as decided.
+    decided: u64,
+    /// The member has restarted or signed since its log reached `decided`, so it may have dropped a Commit for the next sequence.
+    may_have_dropped: bool,
     /// The lowest sequence that a correct member has reported to this run.
     lowest_state: Option<u64>,
+    /// Another faulty member has reported its state to this run.
+    has_faulty_state: bool,
 }
 
 #[derive(Debug, Default)]
@@ -104,7 +111,8 @@ impl OneVote {
         if voter.forgotten.signatures.is_empty() {
             return;
         }
-        let signatures = metadata(block, SLOT_SIGNATURES).unwrap_or_default().signatures;
+        let slot = metadata(block, SLOT_SIGNATURES).unwrap_or_default();
+        let signatures = slot.signatures;
         let forgotten = &mut voter.forgotten.signatures;
         let Some(own) = signatures
             .iter()
@@ -118,7 +126,11 @@ impl OneVote {
         let is_replaced = logged.is_some_and(|(logged, later)| logged == digest && later >= signed_for);
         let names_other_view =
             |stored: &MetadataSignature| view_of(&stored.identifier_header) != Some(*signed_for);
-        let is_abandoned = view > *signed_for && signatures.iter().any(names_other_view);
+        let is_next = sequence_of(slot.value) == Some(voter.decided + 1);
+        let is_abandoned = is_next
+            && voter.may_have_dropped
+            && view > *signed_for
+            && signatures.iter().any(names_other_view);
         if is_replaced || is_abandoned {
             forgotten.remove(&own.signature);
         } else {
@@ -126,36 +138,52 @@ impl OneVote {
         }
     }
 
-    /// Records that a member that has lost data logs a Commit.
-    pub fn logged(&mut self, node: usize, commit: &Commit) {
-        let view = counts_in(commit);
-        self.voter(node).logged = (view > commit.view).then(|| (commit.digest.clone(), view));
+    /// Records a log write of a member that has lost data.
+    pub fn logged(&mut self, node: usize, record: &Record) {
+        let voter = self.voter(node);
+        let decided = match record {
+            Record::Proposed { pre_prepare, .. } => pre_prepare.seq.saturating_sub(1),
+            Record::Commit(commit) => commit.seq.saturating_sub(1),
+            Record::NewView(started) => started.latest_sequence,
+            Record::ViewChange { .. } => return,
+        };
+        if decided > voter.decided {
+            (voter.decided, voter.may_have_dropped) = (decided, false);
+        }
+        if let Record::Commit(commit) = record {
+            let view = counts_in(commit);
+            voter.logged = (view > commit.view).then(|| (commit.digest.clone(), view));
+            voter.may_have_dropped = true;
+        }
     }
 
-    /// Records a message from a correct member to a member that has lost data.
-    pub fn received(&mut self, node: usize, payload: &Bytes) {
-        let content = Message::decode(payload.clone()).unwrap_or_default().content;
-        if let Some(Content::StateTransferResponse(state)) = content {
-            let lowest = self.voter(node).lowest_state.get_or_insert(state.sequence);
-            *lowest = state.sequence.min(*lowest);
+    /// Records the sequence in a state response to a silent member.
+    pub fn received_state(&mut self, node: usize, sequence: u64, is_sender_faulty: bool) {
+        let voter = self.voter(node);
+        if is_sender_faulty {
+            voter.has_faulty_state = true;
+        } else {
+            voter.lowest_state = Some(voter.lowest_state.map_or(sequence, |lowest| lowest.min(sequence)));
         }
     }
 
     /// Records a restart. The node then checks only the blocks in its duplicate window for forgotten signatures.
     pub fn restarted(&mut self, node: usize) {
         let voter = self.voter(node);
-        (voter.has_seen_signature, voter.lowest_state) = (false, None);
+        (voter.has_seen_signature, voter.may_have_dropped) = (false, true);
+        (voter.lowest_state, voter.has_faulty_state) = (None, false);
     }
 
-    /// Records the end of a silence. Faulty members can lower its target to the state of a lagging correct member, so the
-    /// earlier votes are binding only up to that target.
+    /// Records the end of a silence, which makes the earlier votes binding again. A response from another faulty member can
+    /// lower the target to the state of the slowest correct member; the votes above that target then remain forgotten.
     pub fn resumed(&mut self, node: usize) {
         let voter = self.voter(node);
         let mut earlier = std::mem::take(&mut voter.forgotten);
-        let target = voter
-            .lowest_state
-            .map_or(u64::MAX, |lowest| lowest.saturating_add(1));
-        earlier.digests.retain(|(_, _, sequence), _| *sequence <= target);
+        if let Some(lowest) = voter.lowest_state.filter(|_| voter.has_faulty_state) {
+            earlier
+                .digests
+                .retain(|(_, _, sequence), _| *sequence <= lowest + 1);
+        }
         voter.binding.extend(earlier);
         (voter.is_log_lost, voter.has_seen_signature) = (false, false);
     }
@@ -205,6 +233,15 @@ impl Votes {
     }
 }
 
+fn sequence_of(signed_metadata: Bytes) -> Option<u64> {
+    let signed = OrdererBlockMetadata::decode(signed_metadata).ok()?;
+    Some(
+        ViewMetadata::decode(signed.consenter_metadata)
+            .ok()?
+            .latest_sequence,
+    )
+}
+
 fn view_of(identifier_header: &[u8]) -> Option<u64> {
     made_for(&IdentifierHeader::decode(identifier_header).ok()?.nonce)
 }
@@ -222,7 +259,7 @@ pub fn counts_in(commit: &Commit) -> u64 {
 mod tests {
     use protos::BlockNumber;
     use protos::wire::common::Metadata;
-    use protos::wire::smartbftprotos::{Prepare, Signature, SignedViewData, StateTransferResponse};
+    use protos::wire::smartbftprotos::{Prepare, Signature, SignedViewData};
 
     use super::*;
 
@@ -269,50 +306,96 @@ mod tests {
     }
 
     #[test]
-    fn lost_vote_binds_unless_a_state_lowers_the_target() {
-        for (sequence, may_vote) in [(6, false), (5, true)] {
+    fn lost_vote_binds_unless_a_faulty_member_lowers_the_target() {
+        for (slowest, has_faulty_state, may_vote) in [(6, true, false), (5, false, false), (5, true, true)] {
             let mut votes = OneVote::default();
             votes.sent(0, &prepare(1, "a")).unwrap();
             votes.lost_log(0, 6, true);
-            let state = StateTransferResponse {
-                view_num: 1,
-                sequence,
-            };
-            let content = Some(Content::StateTransferResponse(state));
-            votes.received(0, &Message { content }.encode_to_vec().into());
+            votes.received_state(0, slowest, false);
+            votes.received_state(0, 6, has_faulty_state);
             votes.resumed(0);
             assert_eq!(votes.sent(0, &prepare(1, "b")).is_ok(), may_vote);
         }
     }
 
-    #[test]
-    fn wiped_member_is_bound_again_by_its_fetched_signature() {
-        let value = Bytes::from_static(b"signed by 0");
-        let mut votes = OneVote::default();
-        let commit = Commit {
+    const SIGNATURE: Bytes = Bytes::from_static(b"signed by 0");
+
+    /// A Commit with `SIGNATURE` for view 0.
+    fn commit() -> Content {
+        Content::Commit(Commit {
             signature: Some(Signature {
-                value: value.clone(),
+                value: SIGNATURE,
                 ..Signature::default()
             }),
             ..Commit::default()
+        })
+    }
+
+    fn after(latest_sequence: u64) -> ViewMetadata {
+        ViewMetadata {
+            latest_sequence,
+            ..ViewMetadata::default()
+        }
+    }
+
+    /// A block with one signature, which names no view.
+    fn block(sequence: u64, signature: Bytes) -> Block {
+        let signed = OrdererBlockMetadata {
+            consenter_metadata: after(sequence).encode_to_vec().into(),
+            ..OrdererBlockMetadata::default()
         };
-        for vote in [Content::Commit(commit), prepare(1, "a"), prepare(2, "a")] {
+        let slot = Metadata {
+            value: signed.encode_to_vec().into(),
+            signatures: vec![MetadataSignature {
+                signature,
+                ..MetadataSignature::default()
+            }],
+        };
+        let mut block = protos::block::next(BlockNumber(sequence), &[0; 32], Vec::new());
+        block.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
+        block
+    }
+
+    /// A wiped member that has left view 0 before its first decision, and has restarted.
+    fn restarted_in_view_1() -> OneVote {
+        let mut votes = OneVote::default();
+        votes.sent(0, &commit()).unwrap();
+        votes.lost_log(0, 6, false);
+        votes.logged(0, &Record::NewView(after(0)));
+        votes.logged(0, &Record::ViewChange { next_view: 0 });
+        votes.restarted(0);
+        votes
+    }
+
+    #[test]
+    fn abandoned_signature_is_excused_only_at_the_next_sequence() {
+        for (sequence, may_vote) in [(1, true), (2, false)] {
+            let mut votes = restarted_in_view_1();
+            votes.stored(0, 1, &block(sequence, SIGNATURE));
+            assert_eq!(votes.sent(0, &prepare(1, "a")).is_ok(), may_vote);
+        }
+    }
+
+    #[test]
+    fn view_left_at_an_earlier_sequence_excuses_no_signature() {
+        let mut votes = restarted_in_view_1();
+        votes.logged(0, &Record::NewView(after(2)));
+        votes.stored(0, 1, &block(3, SIGNATURE));
+        let error = votes.sent(0, &prepare(1, "a")).unwrap_err();
+        assert!(error.contains("must be silent"), "{error}");
+    }
+
+    #[test]
+    fn wiped_member_is_bound_again_by_its_fetched_signature() {
+        let mut votes = OneVote::default();
+        for vote in [commit(), prepare(1, "a"), prepare(2, "a")] {
             votes.sent(0, &vote).unwrap();
         }
         votes.lost_log(0, 6, false);
-        let mut block = protos::block::next(BlockNumber(1), &[0; 32], Vec::new());
-        votes.stored(0, 0, &block);
+        votes.stored(0, 0, &block(1, Bytes::from_static(b"signed by 1")));
         votes.sent(0, &prepare(1, "b")).unwrap();
 
-        let slot = Metadata {
-            signatures: vec![MetadataSignature {
-                signature: value,
-                ..MetadataSignature::default()
-            }],
-            ..Metadata::default()
-        };
-        block.metadata.as_mut().unwrap().metadata[SLOT_SIGNATURES] = slot.encode_to_vec().into();
-        votes.stored(0, 0, &block);
+        votes.stored(0, 0, &block(2, SIGNATURE));
         let error = votes.sent(0, &prepare(3, "a")).unwrap_err();
         assert!(error.contains("must be silent"), "{error}");
         votes.resumed(0);
