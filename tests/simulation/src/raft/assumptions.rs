@@ -78,18 +78,19 @@ impl World<Raft> {
     /// has removed the channel also depends on the remaining copies of its blocks.
     pub(super) fn may_lose_blocks(&self, node: usize) -> bool {
         let founders = &self.protocol.founders;
-        let is_empty = |other: &usize| {
-            (founders.contains(other) || *other == ENDPOINT_NODE)
-                && (*other == node || self.nodes[*other].state.synced <= Height(1))
-        };
+        let is_empty = |other: &usize| *other == node || self.nodes[*other].state.synced <= Height(1);
         let has_copy = |rejoining: usize| {
             let state = &self.nodes[rejoining].state;
             state.has_all_blocks()
                 || !state.has_removed_channel
                 || self.other_member_has_blocks(node, state.former_height)
         };
-        let has_empty_majority = (0..NODES).filter(is_empty).count() > founders.len() / 2;
+        let has_empty_majority = self.genesis_orderers().filter(is_empty).count() > founders.len() / 2;
         (founders.len() == 1 || !has_empty_majority) && (0..NODES).all(has_copy)
+    }
+
+    pub(super) fn genesis_orderers(&self) -> impl Iterator<Item = usize> {
+        (0..NODES).filter(|node| self.protocol.founders.contains(node) || *node == ENDPOINT_NODE)
     }
 
     /// A removal deletes the ledger and the log entries of its blocks. If no member has these blocks any more, every log
@@ -150,12 +151,11 @@ impl World<Raft> {
     }
 
     /// An operator intervenes only if a later config exists and no orderer that the node knows, reachable or not, has it.
-    pub(super) fn may_rejoin_with_newest_config(&self, node: usize) -> bool {
+    pub(super) fn needs_newest_config_block(&self, node: usize) -> bool {
         let own = self.config_of(node);
         let has_next_config = |source: usize| self.config_of(source) > own;
         own.max(self.nodes[node].state.join_block) < self.newest_config_block()
             && !self.sources(node).into_iter().any(has_next_config)
-            && self.may_remove_channel(node)
     }
 
     /// The only consenter of the genesis block would start a second chain from that block, so it joins with the newest

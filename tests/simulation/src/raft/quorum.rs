@@ -1,12 +1,14 @@
 //! Chooses the nodes that the quorum phase heals: a minimal random set that must be able to make progress.
 
+use protos::Height;
+
 use super::assumptions::Membership;
 use super::{NODES, Raft};
 use crate::kernel::{SimResult, World};
 
 impl World<Raft> {
-    /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a source
-    /// of a [stranded](Self::stranded) node.
+    /// Returns the nodes that the healthy quorum lacks: a majority of each active config or, once it has those, a node
+    /// that a [stranded](Self::stranded) node depends on.
     pub(super) fn missing_quorum_nodes(&mut self) -> SimResult<Vec<usize>> {
         let mut quorum = self.quorum.clone();
         for members in self.active_memberships() {
@@ -16,20 +18,32 @@ impl World<Raft> {
         if !added.is_empty() {
             return Ok(added);
         }
-        let stranded = self.stranded(&quorum).into_iter();
-        let sources = stranded.flat_map(|node| self.sources(node));
-        let outside: Vec<_> = sources.filter(|source| !quorum.contains(source)).collect();
-        let highest = outside
-            .iter()
-            .map(|source| self.nodes[*source].state.synced)
-            .max();
-        let is_highest = |source: &usize| Some(self.nodes[*source].state.synced) == highest;
-        let best: Vec<_> = outside.into_iter().filter(is_highest).collect();
-        let source = self.rng.try_pick(&best);
-        if source.is_none() {
+        let stranded = self.stranded(&quorum);
+        let needed = self
+            .highest_outside_source(&stranded)
+            .or_else(|| self.founder_that_prevents_rejoin(&stranded));
+        if needed.is_none() {
             self.rejoin_stranded_node(&quorum)?;
         }
-        Ok(source.into_iter().collect())
+        Ok(needed.into_iter().collect())
+    }
+
+    fn highest_outside_source(&mut self, stranded: &[usize]) -> Option<usize> {
+        let sources = stranded.iter().flat_map(|node| self.sources(*node));
+        let mut outside: Vec<_> = sources.filter(|source| !self.quorum.contains(source)).collect();
+        let synced = |source: &usize| self.nodes[*source].state.synced;
+        let highest = outside.iter().map(synced).max();
+        outside.retain(|source| Some(synced(source)) == highest);
+        self.rng.try_pick(&outside)
+    }
+
+    /// A rejoin must not leave a majority of the founders without blocks, so an empty founder has to catch up first.
+    fn founder_that_prevents_rejoin(&self, stranded: &[usize]) -> Option<usize> {
+        let must_wait = |node: &usize| self.needs_newest_config_block(*node) && !self.may_lose_blocks(*node);
+        let is_empty = |node: &usize| self.nodes[*node].state.synced <= Height(1);
+        self.genesis_orderers()
+            .find(|node| !self.quorum.contains(node) && is_empty(node))
+            .filter(|_| stranded.iter().any(must_wait))
     }
 
     /// Adds random voters. If the voters are no majority, as on a new channel, adds members that have not lost their log, and

@@ -26,7 +26,7 @@ impl World<Raft> {
     pub(super) fn rejoin_stranded_node(&mut self, nodes: &[usize]) -> SimResult {
         let stranded = self.stranded(nodes).into_iter();
         let node = stranded
-            .filter(|node| self.may_rejoin_with_newest_config(*node))
+            .filter(|node| self.needs_newest_config_block(*node) && self.may_remove_channel(*node))
             .min_by_key(|node| self.nodes[*node].state.synced);
         let Some(run) = node.and_then(|node| self.run_of(node)) else {
             return Ok(());
