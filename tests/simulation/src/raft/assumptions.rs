@@ -154,7 +154,7 @@ impl World<Raft> {
     pub(super) fn needs_newest_config_block(&self, node: usize) -> bool {
         let own = self.config_of(node);
         let has_next_config = |source: usize| self.config_of(source) > own;
-        own.max(self.nodes[node].state.join_block) < self.newest_config_block()
+        self.source_config(node) < self.newest_config_block()
             && !self.sources(node).into_iter().any(has_next_config)
     }
 

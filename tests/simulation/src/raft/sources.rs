@@ -7,14 +7,16 @@ use super::Raft;
 use crate::kernel::{SimResult, World};
 
 impl World<Raft> {
-    /// Returns the other orderers in the node's own config or, for a follower, in its join block until it has that block.
+    /// Returns the config that lists the node's sources: its own or, for a follower, its join block until it has that block.
+    pub(super) fn source_config(&self, node: usize) -> BlockNumber {
+        match self.member_of(node) {
+            Some(_) => self.config_of(node),
+            None => self.config_of(node).max(self.nodes[node].state.join_block),
+        }
+    }
+
     pub(super) fn sources(&self, node: usize) -> Vec<usize> {
-        let state = &self.nodes[node].state;
-        let config = match self.member_of(node) {
-            Some(_) => self.config_at(state.synced),
-            None => self.config_at(state.synced).max(state.join_block),
-        };
-        let mut sources = self.protocol.configs.sources(config).to_vec();
+        let mut sources = self.protocol.configs.sources(self.source_config(node)).to_vec();
         sources.retain(|source| *source != node);
         sources.sort_unstable();
         sources.dedup();
